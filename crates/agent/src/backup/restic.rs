@@ -39,6 +39,8 @@ const QUICK: Duration = Duration::from_secs(120);
 const RETRIES_FIRST: &str = "Stat(<config/>) returned error, retrying";
 /// This many of those reports end any command. restic doubles its pauses, which begin at a second.
 const MAX_FIRST_RETRIES: usize = 4;
+/// Each thread of restic has buffers of its own.
+const MAX_THREADS: usize = 4;
 /// How much of restic's output and of its errors is kept.
 const MAX_OUTPUT_BYTES: (usize, usize) = (64 << 20, 2048);
 
@@ -183,7 +185,8 @@ impl Restic<'_> {
         }
         command.env("RESTIC_REPOSITORY", &self.repository.location).env("RESTIC_PASSWORD", &self.repository.password);
         // If the agent is killed, the next line about progress ends restic. The other two values fit it into a mover's memory.
-        command.envs([("RESTIC_PROGRESS_FPS", "1"), ("GOMEMLIMIT", "300MiB"), ("GOMAXPROCS", "4")]);
+        command.envs([("RESTIC_PROGRESS_FPS", "1"), ("GOMEMLIMIT", "300MiB")]);
+        command.env("GOMAXPROCS", std::thread::available_parallelism().map_or(1, |cores| cores.get().min(MAX_THREADS)).to_string());
         match self.scratch {
             Some(scratch) => command.env("TMPDIR", scratch).env("RESTIC_CACHE_DIR", scratch.join("restic")),
             None => command.arg("--no-cache"),
