@@ -157,7 +157,7 @@ impl Job {
                     return Ok(Some(self.announce(unknown.clone())));
                 }
                 let found = around.cluster.namespaces.get(&self.tenant.id).filter(|it| it.restore.is_none() && !it.volumes.is_empty());
-                let finds_copy = found.is_some() && self.tenant.refill == Some(Refill::New) && self.write_steps == 0;
+                let finds_copy = found.is_some() && self.tenant.refill != Some(Refill::Saved) && self.write_steps == 0;
                 if finds_copy && self.save(Cause::Replaced, Consistency::Stopped, around)?.is_none() {
                     return Ok(None);
                 }

@@ -38,7 +38,11 @@ pub fn intent(wire: &v1::TenantIntent) -> Result<TenantIntent, Unknown> {
         removal_approved: wire.removal_agreed,
         adoption: wire.adoption.as_ref().map(adoption).transpose()?,
         deny_egress: wire.deny_egress,
-        refill: wire.refill.map(|is_saved| if is_saved { Refill::Saved } else { Refill::New }),
+        refill: wire.refill.map(|is_saved| match (is_saved, wire.replaces_orphan) {
+            (true, _) => Refill::Saved,
+            (false, true) => Refill::Outdated,
+            (false, false) => Refill::New,
+        }),
         restore: RestoreGuard {
             awaits_reports: wire.awaits_reports,
             class_set_at: wire.class_set_at.as_ref().and_then(revision).unwrap_or_default(),
@@ -79,6 +83,7 @@ pub fn wire_intent(intent: &TenantIntent) -> v1::TenantIntent {
         backup: None,
         deny_egress: intent.deny_egress,
         refill: intent.refill.map(|refill| refill == Refill::Saved),
+        replaces_orphan: intent.refill == Some(Refill::Outdated),
         removal_agreed: intent.removal_approved,
         awaits_reports: intent.restore.awaits_reports,
         class_set_at: Some(intent.restore.class_set_at).filter(|revision| *revision != Default::default()).map(wire_revision),

@@ -71,7 +71,8 @@ fn an_intent_stays_the_same() {
     let wire = v1::TenantIntent {
         backup: None,
         adoption: None,
-        refill: None,
+        refill: Some(false),
+        replaces_orphan: true,
         deny_egress: false,
         uid: TENANT_UID.into(),
         epoch: revision(2),

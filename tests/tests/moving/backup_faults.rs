@@ -64,11 +64,15 @@ fn repository(fleet: &Fleet) -> Result<PathBuf> {
 
 /// A file in the last snapshot, as plain restic reads it.
 fn last_saved(fleet: &Fleet, file: &str) -> Result<Vec<u8>> {
+    restic(fleet, &["dump", "--host", "data", "latest", file])
+}
+
+fn restic(fleet: &Fleet, arguments: &[&str]) -> Result<Vec<u8>> {
     let [repository, key] = [repository(fleet)?, fleet.path("recovery.key")].map(|path| path.display().to_string());
     let password = fleet.run(&["backup", "password", &repository, "--recovery-key", &key])?;
     let mut restic = Command::new(programs().join("restic"));
     restic.env("RESTIC_REPOSITORY", repository).env("RESTIC_PASSWORD", password.trim());
-    let output = restic.args(["dump", "--no-cache", "--no-lock", "--host", "data", "latest", file]).output()?;
+    let output = restic.args(["--no-cache", "--no-lock"]).args(arguments).output()?;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     Ok(output.stdout)
 }
@@ -212,21 +216,26 @@ async fn a_move_during_a_backup_loses_nothing_and_backups_go_on_in_the_target() 
     Ok(())
 }
 
+async fn fail_over(fleet: &Fleet, lost: &str, survivor: &str) -> Result<()> {
+    fleet.cut_off(lost)?;
+    fleet.set_policy("{silentAfter: 2s}")?;
+    fleet.until_cluster(lost, "Silent").await?;
+    fleet.set_policy("{silentAfter: 1h}")?;
+    fleet.until_cluster(survivor, "Active").await?;
+    let (plan, key) = (fleet.run(&["plan", "failover", lost, "-o", "name"])?, fleet.path("recovery.key").display().to_string());
+    fleet.run(&["plan", "apply", plan.trim(), "--confirm-stopped", "--restore", "--recovery-key", &key, "--wait"])?;
+    Ok(())
+}
+
 #[tokio::test]
-async fn a_cluster_that_returns_after_its_failover_stops_the_tenant_and_keeps_its_volume() -> Result<()> {
+async fn a_cluster_that_returns_stops_the_tenant_and_keeps_its_volume_until_the_next_failover_saves_it() -> Result<()> {
     let fleet = Fleet::start(1).await?;
     let (saved, writer) = (begin_backups(&fleet).await?, fleet.runs_in(SOURCE).await?);
     let later = fleet.write_noise(NOISE_BYTES)?;
     fs::write(fleet.path("hold-backup"), "")?;
     fleet.run(&["backup", "acme"])?;
     until_called(&fleet, "backup").await?;
-    fleet.cut_off(SOURCE)?;
-    fleet.set_policy("{silentAfter: 2s}")?;
-    fleet.until_cluster(SOURCE, "Silent").await?;
-    fleet.set_policy("{silentAfter: 1h}")?;
-    fleet.until_cluster(TARGET, "Active").await?;
-    let (plan, key) = (fleet.run(&["plan", "failover", SOURCE, "-o", "name"])?, fleet.path("recovery.key").display().to_string());
-    fleet.run(&["plan", "apply", plan.trim(), "--confirm-stopped", "--restore", "--recovery-key", &key, "--wait"])?;
+    fail_over(&fleet, SOURCE, TARGET).await?;
     fleet.run(&BACK_UP)?;
 
     // The cut-off cluster writes the last backup, but the newest one is that of the tenant's present place.
@@ -241,5 +250,13 @@ async fn a_cluster_that_returns_after_its_failover_stops_the_tenant_and_keeps_it
     until("the first writer has ended", async || fs::read_link(format!("/proc/{}/exe", writer.as_raw_nonzero())).err().context("it runs"))
         .await?;
     has_noise(&fleet, SOURCE, &later)?;
-    has_noise(&fleet, TARGET, &saved)
+    has_noise(&fleet, TARGET, &saved)?;
+
+    fleet.run(&["uncordon", SOURCE])?;
+    fail_over(&fleet, TARGET, SOURCE).await?;
+    has_noise(&fleet, SOURCE, &saved)?;
+    let replaced: Value = serde_json::from_slice(&restic(&fleet, &["snapshots", "--json", "--tag", "cause=Replaced"])?)?;
+    let tag = replaced[0]["tags"][0].as_str().context("no Replaced backup")?;
+    ensure!(restic(&fleet, &["dump", "--host", "data", "--tag", tag, "latest", "noise"])? == later, "the orphan's data is lost");
+    Ok(())
 }

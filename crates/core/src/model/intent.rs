@@ -70,6 +70,8 @@ pub enum Refill {
     New,
     /// Also the existing ones, whose data it has saved.
     Saved,
+    /// Also those of an orphan, which it saves first. The tenant has been in another cluster since it left them.
+    Outdated,
 }
 
 /// See [`TenantIntent::links`].

@@ -3,7 +3,7 @@
 use super::migration::old_volumes;
 use super::shared_storage::{reattach_intent, vacated_of, volume_plan};
 use super::{routes, secret};
-use crate::model::backup::RestoreStage;
+use crate::model::backup::{Restore, RestoreStage};
 use crate::model::intent::{ClusterIntent, CopyIntent, Links, Refill, RestoreGuard, TenantIntent, VolumeIntent};
 use crate::model::migration::{OldCopy, Side, Stage};
 use crate::model::secret::SecretsIntent;
@@ -17,9 +17,7 @@ pub fn of_tenant(state: &State, tenant: &Tenant, cluster: ClusterId) -> Option<T
     let place = place_in(tenant, cluster)?;
     let old_copy = tenant.old_copy_in(cluster);
     let restore = state.restore_of(tenant.id).filter(|_| tenant.is_served_by(cluster) && place.role != Role::Absent);
-    let refill = restore
-        .filter(|it| it.stage == RestoreStage::Write)
-        .map(|it| if it.saved_in == Some(cluster) { Refill::Saved } else { Refill::New });
+    let refill = restore.filter(|it| it.stage == RestoreStage::Write).map(|it| refill_in(state, tenant, it, cluster));
     let role = match place.role {
         // The service may have been restored to a state in which this restore had not ended.
         _ if refill.is_some() && state.fenced_count() > 0 => return None,
@@ -160,6 +158,16 @@ pub fn of_planned_move(state: &State, tenant: &Tenant, target: ClusterId, side: 
         reattach: None,
     });
     Some(intent)
+}
+
+/// Only an orphan in the cluster that has lost the tenant last has its latest data, so only that orphan waits for an operator.
+fn refill_in(state: &State, tenant: &Tenant, restore: &Restore, cluster: ClusterId) -> Refill {
+    let last_loss = state.lost_places(tenant.id).and_then(|(_, clusters)| clusters.into_iter().next());
+    match last_loss.zip(state.cluster_by_id(cluster)) {
+        _ if restore.saved_in == Some(cluster) => Refill::Saved,
+        Some((lost, own)) if lost != own.spec.name => Refill::Outdated,
+        Some(_) | None => Refill::New,
+    }
 }
 
 /// The intent with which a cluster stops an orphan of this epoch; `None` unless that place was lost, and the tenant has another one.

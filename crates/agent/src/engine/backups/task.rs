@@ -147,7 +147,8 @@ impl Task {
     /// Returns the given secrets that this cluster cannot open yet.
     async fn write(&mut self, session: &mut Session, id: Revision, point: &Point) -> Result<Vec<Resealed>, Failed> {
         let is_new_tenant = self.backup.record.extras.origin.is_some();
-        let is_certain = is_new_tenant || self.tenant.intent.refill == Some(Refill::New) && session.is_last(point).await;
+        let is_failover = !is_new_tenant && self.tenant.intent.refill != Some(Refill::Saved);
+        let is_certain = is_new_tenant || is_failover && session.is_last(point).await;
         if !is_certain && let Some(unknown) = session.newest().await?.filter(|found| Some(found) > self.backup.record.newest.as_ref()) {
             self.announce(&unknown);
             // If the service prefers this backup, its answer ends the task.
@@ -160,10 +161,10 @@ impl Task {
         if (&intent.class, &intent.version) != (class, version) {
             return Err(Failed::Refused(format!("the backup was made with {class}@{version}: give the tenant that class")));
         }
-        // The unfinished copy of a move from the lost cluster may be newer than the backup.
+        // An orphan, or the unfinished copy of a move from the lost cluster, may have writes that the backup lacks.
         let has_volumes =
             self.seen.has_operator_claims || self.seen.volumes.values().any(|volume| matches!(volume, VolumeSeen::Present { .. }));
-        if intent.refill == Some(Refill::New) && has_volumes && !is_new_tenant && !session.has_begun_to_write(id).await? {
+        if is_failover && has_volumes && !session.has_begun_to_write(id).await? {
             self.save(session).await?;
         }
         let mut given = session.write(id, point).await?.given;

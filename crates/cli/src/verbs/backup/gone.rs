@@ -17,7 +17,7 @@ use super::status_of;
 use crate::failure::{BatchResult, Exit, Failure};
 use crate::output::backups::{document, phrase};
 use crate::output::flags::Report;
-use crate::output::status;
+use crate::output::{print_note, status};
 use crate::verbs::settling::until_settled;
 use crate::verbs::waiting::Waiting;
 
@@ -158,6 +158,9 @@ impl Gone<'_> {
         let points = repository.clone().list().await?;
         let chosen = last_at(&Vec::from_iter(points.iter().map(wire_point)), self.at.unwrap_or(jiff::Timestamp::MAX));
         let Some(point) = points.iter().find(|point| Some(wire_point(point)) == chosen) else { return Ok(None) };
+        if self.at.is_none() && points.last() != Some(point) {
+            print_note!("warning: a restore has followed the last backup in {repository:?}; --at chooses an earlier backup");
+        }
         Ok(chosen.zip(Some(repository.saved(point).await?)))
     }
 }

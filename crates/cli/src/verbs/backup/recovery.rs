@@ -92,7 +92,8 @@ impl Recovery {
             if self.open.is_empty() {
                 return Ok(restored);
             }
-            let state = format!("tenants to restore: {}, of which {unplaced} wait for room", self.open.len());
+            let without_room = if unplaced > 0 { format!(", of which {unplaced} wait for room") } else { String::new() };
+            let state = format!("tenants to restore: {}{without_room}", self.open.len());
             waiting.check(&state, "run this command again: tenants that get a place later need the recovery key")?;
             if state != printed {
                 print_note!("{state}");

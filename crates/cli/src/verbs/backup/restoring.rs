@@ -59,23 +59,25 @@ pub(super) fn check(name: &str, restore: &v1::Restore) -> Result<(), Failure> {
 }
 
 pub(super) async fn follow(client: &Client, name: &str, backup: &v1::Backup, waiting: Waiting) -> Result<(), Failure> {
-    let mut printed = "";
+    let mut printed = String::new();
     loop {
         let tenant = client.tenant(name, false).await?;
         let status = status_of(&tenant);
         let restore = status.restore.filter(|it| it.backup.as_ref() == Some(backup));
         let restore = restore.ok_or_else(|| Failure::failed(format!("another request has replaced the restore of tenant/{name}")))?;
         check(name, &restore)?;
+        let v1::TenantStatus { binding, trouble, .. } = tenant.status.unwrap_or_default();
         let state = match restore.stage() {
             Stage::Done => return until_settled(client, &[name.to_owned()], &[name.to_owned()].into(), waiting).await,
-            _ if tenant.status.is_some_and(|it| it.binding.is_none()) => "waiting for a place; see `roadstead explain`",
+            _ if binding.is_none() => "waiting for a place; see `roadstead explain`",
             _ if !status.locked_out.is_empty() && status.origin.is_some() => "waiting for the password of the backup",
             _ if !status.locked_out.is_empty() => "waiting for `roadstead backup unlock`",
             Stage::Check => "checking the backup",
             Stage::Save => "stopping the tenant, and saving its present data",
+            Stage::Write if let Some(block) = trouble.as_ref().filter(|it| it.kind() == v1::trouble::Kind::Blocked) => &block.why,
             Stage::Write | Stage::Aborted | Stage::Unspecified => "writing the backup",
         };
-        if std::mem::replace(&mut printed, state) != state {
+        if std::mem::replace(&mut printed, state.to_owned()) != state {
             print_note!("tenant/{name}: {state}");
         }
         waiting.check(state, &format!("the restore goes on; see `roadstead describe tenant {name}`"))?;
