@@ -90,7 +90,7 @@ spec:
     cluster: {provider: model, region: north}
     template: {model: {}}
 DOCUMENTS
-  "$roadstead" forget own-fra-2 --i-know
+  "$roadstead" forget own-ams-1 --i-know
   "$roadstead" plan failover own-fra-1
   expect $log
   "$roadstead" admin backup -o $log.backup
