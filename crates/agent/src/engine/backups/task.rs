@@ -69,6 +69,10 @@ pub(in crate::engine) async fn list(
     Ok(v1::AnswerDiffRequest { backups: Some(v1::ListBackupsResponse { backups }), ..Default::default() })
 }
 
+fn check_complete(left_out: &[String]) -> Result<(), Failed> {
+    left_out.first().map_or(Ok(()), |claim| Err(Failed::Refused(format!("it leaves claim {claim} out, which the class does not declare"))))
+}
+
 impl Task {
     pub(super) async fn run(mut self, interpreter: impl Interpreter, work: Work) {
         let (result, tenant) = (self.carry_out(&interpreter, work).await, &self.tenant.intent.name);
@@ -127,7 +131,11 @@ impl Task {
     }
 
     async fn save(&self, session: &mut Session) -> Result<(), Failed> {
-        session.back_up(&mut self.point(Cause::Replaced, Consistency::Stopped), self.declared.clone(), &self.backup.record).await.map(drop)
+        let mut point = self.point(Cause::Replaced, Consistency::Stopped);
+        let left_out = session.back_up(&mut point, self.declared.clone(), &self.backup.record).await?;
+        // With another class version, such a claim may count as an operator's, which a restore overwrites or deletes.
+        let changes_version = self.backup.record.restoring().is_some_and(|restore| restore.point.class != point.class);
+        if changes_version { check_complete(&left_out) } else { Ok(()) }
     }
 
     async fn back_up(&mut self, session: &mut Session, mut point: Point) -> Result<(), Failed> {
@@ -139,9 +147,7 @@ impl Task {
         if let Some(BackupIntent { policy: Some(policy), record, .. }) = confirmed.filter(|_| is_due) {
             session.prune(&point, policy.keep, record.pinned_below).await?;
         }
-        left_out
-            .first()
-            .map_or(Ok(()), |claim| Err(Failed::Refused(format!("it leaves claim {claim} out, which the class does not declare"))))
+        check_complete(&left_out)
     }
 
     /// Returns the given secrets that this cluster cannot open yet.
