@@ -71,8 +71,8 @@ fn an_intent_stays_the_same() {
     let wire = v1::TenantIntent {
         backup: None,
         adoption: None,
-        refill: Some(false),
-        replaces_orphan: true,
+        refill: None,
+        replaces_orphan: false,
         deny_egress: false,
         uid: TENANT_UID.into(),
         epoch: revision(2),
@@ -95,7 +95,10 @@ fn an_intent_stays_the_same() {
         link_to: Some(v1::GateLink { peer_key: vec![5; 32].into(), relay: "relay.example:7440".into() }),
         links_from: vec![v1::GateLink { peer_key: vec![6; 32].into(), relay: "192.0.2.1:7440".into() }],
     };
-    assert_eq!(intent::wire_intent(&intent::intent(&wire).unwrap()), wire);
+    for (refill, replaces_orphan) in [(None, false), (Some(false), false), (Some(true), false), (Some(false), true)] {
+        let wire = v1::TenantIntent { refill, replaces_orphan, ..wire.clone() };
+        assert_eq!(intent::wire_intent(&intent::intent(&wire).unwrap()), wire);
+    }
 }
 
 #[test]

@@ -45,6 +45,8 @@ pub enum Job {
     Read(String),
     /// Replaces everything in the volume.
     Fill(Files),
+    /// Deletes everything in the volume.
+    Empty,
     /// Deletes these snapshots, and the data that only they use.
     Forget(Vec<String>),
 }
@@ -61,7 +63,7 @@ impl Call {
     /// # Errors
     /// restic fails, or the volume cannot be read or written.
     pub async fn run(&self, volume: Option<&Path>, scratch: Option<&Path>) -> Result<Value, Failed> {
-        if volume.is_none() && matches!(self.job, Job::Save { .. } | Job::Fill(_) | Job::Verify(_)) {
+        if volume.is_none() && matches!(self.job, Job::Save { .. } | Job::Fill(_) | Job::Empty | Job::Verify(_)) {
             return Err(Failed::Refused("the job names no volume".to_owned()));
         }
         Ok(self.job.run(&Restic { repository: &self.repository, folder: volume.unwrap_or(Path::new("/")), scratch }).await?)
@@ -105,6 +107,7 @@ impl Job {
             // The cache would hide damage in the store.
             Self::Read(snapshot) => drop(restic.run(&["dump", "--no-lock", "--no-cache", DISCARD, "--", snapshot, "/"], &[]).await?),
             Self::Fill(files) => fill(restic, files).await?,
+            Self::Empty => fill(restic, &without_files(restic.folder)?).await?,
             Self::Forget(ids) => {
                 let arguments: Vec<&str> = ["forget", "--prune", "--"].into_iter().chain(ids.iter().map(String::as_str)).collect();
                 // The next backup tries again.
@@ -119,20 +122,24 @@ impl Job {
     }
 }
 
+fn without_files(volume: &Path) -> io::Result<Files> {
+    fs::metadata(volume).map(|top| Files { snapshot: None, bytes: 0, top: [top.uid(), top.gid(), top.mode()] })
+}
+
 async fn save(restic: &Restic<'_>, volume: &str, tag: &str) -> Result<Files, Error> {
     #[derive(Deserialize)]
     struct Summary {
         snapshot_id: String,
         total_bytes_processed: u64,
     }
-    let top = fs::metadata(restic.folder).map(|top| [top.uid(), top.gid(), top.mode()])?;
+    let empty = without_files(restic.folder)?;
     if fs::read_dir(restic.folder)?.next().is_none() {
-        return Ok(Files { snapshot: None, bytes: 0, top });
+        return Ok(empty);
     }
     // The volume's path changes with each pod, so the host alone finds the previous snapshot.
     let output = restic.run_locking(&["backup", "--host", volume, "--group-by=host", "--tag", tag, "."], &[]).await?;
     let summary: Summary = serde_json::from_slice(&output)?;
-    Ok(Files { snapshot: Some(summary.snapshot_id), bytes: summary.total_bytes_processed, top })
+    Ok(Files { snapshot: Some(summary.snapshot_id), bytes: summary.total_bytes_processed, ..empty })
 }
 
 async fn erase(restic: &Restic<'_>) -> Result<(), Error> {

@@ -27,8 +27,9 @@ pub trait TenantData: Send {
     async fn release(&mut self) -> Result<(), Failed>;
     /// Lets calls reach empty, temporary volumes with these names. Returns false if the cluster cannot make them.
     async fn use_scratch(&mut self, volumes: Vec<String>) -> Result<bool, Failed>;
-    /// Creates the volumes that are missing or lost, makes all of them writable, and writes the secrets.
-    async fn receive(&mut self, contents: &Contents) -> Result<(), Failed>;
+    /// Creates the volumes that are missing or lost, makes all of them writable, and writes the secrets. Returns the tenant's volumes that
+    /// `contents` lacks. A later class version has added them.
+    async fn receive(&mut self, contents: &Contents) -> Result<Vec<String>, Failed>;
     /// Returns the note beside the volumes about the last restore. If it is the first text of `change`, it atomically becomes the second.
     async fn swap_note(&mut self, change: Option<(&str, &str)>) -> Result<String, Failed>;
     /// Runs a call where it reaches this volume.
@@ -113,10 +114,11 @@ impl Session {
         let found = self.data.swap_note(None).await?;
         if found != written {
             self.note(&found, &writing).await?;
-            self.data.receive(&contents).await?;
-            for (volume, files) in files {
+            let later = self.data.receive(&contents).await?.into_iter().map(|volume| (volume, Job::Empty));
+            let jobs: Vec<_> = files.into_iter().map(|(volume, files)| (volume, Job::Fill(files))).chain(later).collect();
+            for (volume, job) in jobs {
                 self.note(&writing, &writing).await?;
-                self.run::<()>(Some(&volume), Job::Fill(files)).await?;
+                self.run::<()>(Some(&volume), job).await?;
             }
             self.note(&writing, &written).await?;
         }

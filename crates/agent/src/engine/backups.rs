@@ -12,10 +12,10 @@ use std::time::Duration;
 
 use prost::Message;
 use roadstead_api::v1;
-use roadstead_core::model::backup::{BackupIntent, Cause, News, Repository};
+use roadstead_core::model::backup::{BackupIntent, Cause, News, Repository, RestoreStage};
 use roadstead_core::model::intent::TenantIntent;
-use roadstead_core::model::{Epoch, Revision, TenantId};
-use roadstead_core::reconcile::backup::{RESTORES_AT_ONCE, Work, next};
+use roadstead_core::model::{Epoch, Revision, TenantId, Timestamp};
+use roadstead_core::reconcile::backup::{RESTORES_AT_ONCE, Work, failed_stop, next};
 use roadstead_core::reconcile::{Step, TenantSeen};
 use roadstead_seal::ClusterKey;
 use roadstead_seal::repository::{create, seal_password};
@@ -28,7 +28,7 @@ use tokio::time::Instant;
 pub(super) use self::task::list;
 use self::task::{Task, password};
 use super::intent::ReceivedIntent;
-use crate::interpreter::Interpreter;
+use crate::interpreter::{DesiredTenant, Interpreter};
 
 /// How many backups run at a time in a cluster, and how many restores. Customers wait for restores.
 const AT_ONCE: [usize; 2] = [4, RESTORES_AT_ONCE];
@@ -59,6 +59,8 @@ struct Known {
     unconfirmed: Vec<News>,
     /// The work that has failed last, its revision, and when it failed.
     failed: Option<(Work, Revision, Instant)>,
+    /// The restore for which the tenant stops, and when the class expects the end of that stop.
+    stop_due: Option<(Revision, Timestamp)>,
 }
 
 /// Dropping this value ends the work.
@@ -130,6 +132,7 @@ impl Backups {
             let Some((tenant, backup, priority)) = intent.backup_of(id) else { continue };
             let known = self.tenants.entry(id).or_insert_with(|| Known { epoch: tenant.intent.epoch, ..Known::default() });
             known.share_password(key, &tenant.intent, backup);
+            known.watch_stop(tenant, backup, seen, now);
             let backup = known.updated(backup);
             let newest = backup.record.newest.as_ref();
             let Some(work) = next(&tenant.intent, &backup, newest, (seen, step), now).filter(|work| known.may_begin(*work, key, &backup))
@@ -222,6 +225,16 @@ impl Known {
             self.failed.is_some_and(|(what, at, when)| (what, at) == (work, backup.revision) && when.elapsed() < RETRY_AFTER[lane(work)]);
         let awaits = |news: &News| matches!(news, News::Stage(..) | News::Erased(_));
         has_password && !rests && self.running.is_none() && !self.unconfirmed.iter().any(awaits)
+    }
+
+    fn watch_stop(&mut self, tenant: &DesiredTenant, backup: &BackupIntent, seen: &TenantSeen, now: Timestamp) {
+        let Some(restore) = backup.record.restoring().filter(|it| it.stage == RestoreStage::Save) else { return };
+        let longest = tenant.rendered.as_ref().ok().and_then(|rendered| rendered.longest_stop()).unwrap_or_default();
+        self.stop_due.take_if(|(id, _)| *id != restore.id);
+        let (_, due) = *self.stop_due.get_or_insert((restore.id, now.after(longest)));
+        if self.running.is_none() && !self.unconfirmed.iter().any(|news| matches!(news, News::Stage(..))) {
+            self.unconfirmed.extend(failed_stop(&backup.record, seen, now.since(due)));
+        }
     }
 
     /// The intent with what the placement service has not recorded yet.

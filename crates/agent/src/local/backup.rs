@@ -72,11 +72,11 @@ impl TenantData for Folders {
         Ok(volumes.iter().all(|name| Name::new(name).is_ok() && std::fs::create_dir_all(folder.join(name)).is_ok()))
     }
 
-    async fn receive(&mut self, contents: &Contents) -> Result<(), Failed> {
+    async fn receive(&mut self, contents: &Contents) -> Result<Vec<String>, Failed> {
         self.cluster.check_generation()?;
-        lock(&self.cluster.tenant(&self.desired)).receive(&self.desired.intent, contents)?;
+        let later = lock(&self.cluster.tenant(&self.desired)).receive(&self.desired.intent, contents)?;
         lock(&self.cluster.checks).changed.insert(self.desired.intent.id);
-        Ok(())
+        Ok(later)
     }
 
     async fn swap_note(&mut self, change: Option<(&str, &str)>) -> Result<String, Failed> {

@@ -396,8 +396,12 @@ fn backup(state: &State, command: &BackupCommand) -> Decided {
     rules::backup::check_backup(state, command)?;
     if let BackupCommand::Report(report) = command {
         let cluster = find_cluster(state, &report.cluster)?;
-        if !report.news.iter().any(|news| rules::backup::is_news(state, cluster, news)) {
+        let mut new = report.news.iter().filter(|news| rules::backup::is_news(state, cluster, news)).peekable();
+        if new.peek().is_none() {
             return Ok(Decision::unchanged(state.revision()));
+        }
+        if let Some(abort) = new.find_map(|news| rules::backup::abort_instead(state, news)) {
+            return Ok(Decision::Propose(Command::Backup(Box::new(abort))));
         }
     }
     Ok(Decision::Propose(Command::Backup(Box::new(command.clone()))))

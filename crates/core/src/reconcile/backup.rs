@@ -2,13 +2,16 @@
 
 use std::collections::BTreeSet;
 
+use super::step::with_stop_blocker;
 use super::{Condition, NamespaceSeen, Step, TenantSeen, undone_class_change};
-use crate::model::backup::{BackupIntent, Backups, Cause, Consistency, Keep, Point, RestoreStage};
+use crate::model::backup::{BackupIntent, Backups, Cause, Consistency, DID_NOT_STOP, Keep, News, Point, RestoreStage};
 use crate::model::intent::TenantIntent;
-use crate::model::{Millis, Revision, Role, Timestamp};
+use crate::model::{MAX_TROUBLE_BYTES, Millis, Revision, Role, Timestamp, one_line};
 
 /// How many restores run at a time in a cluster.
 pub const RESTORES_AT_ONCE: usize = 8;
+/// How much longer than its class allows a tenant may need to stop for a restore. Clouds take minutes to detach a disk.
+const STOP_MARGIN: Millis = Millis::from_secs(300);
 const HOUR: Millis = Millis::from_secs(3600);
 const DAY: Millis = Millis(24 * HOUR.0);
 /// Also how long requested backups and replaced data stay.
@@ -81,6 +84,14 @@ pub fn next(
     };
     // The verification goes first, because backups that take longer than their interval are always due.
     verify.or((is_intact && is_due).then_some(Work::BackUp(Cause::Scheduled, consistency)))
+}
+
+/// Ends a restore whose tenant does not stop, so that the tenant serves again. `overdue` is the time beyond its longest stop.
+#[must_use]
+pub fn failed_stop(record: &Backups, seen: &TenantSeen, overdue: Millis) -> Option<News> {
+    let restore = record.restoring().filter(|it| it.stage == RestoreStage::Save)?;
+    let why = || one_line(&with_stop_blocker(DID_NOT_STOP, seen), MAX_TROUBLE_BYTES);
+    (!seen.stopped && overdue >= STOP_MARGIN).then(|| News::Stage(restore.id, restore.stage, Err(why())))
 }
 
 /// A failed verification is repeated each hour, so that its trouble ends after a repair.

@@ -2,7 +2,7 @@
 
 use super::State;
 use crate::model::backup::{BackupPolicy, Backups, LostPlace, Origin, Point, Restore, Store};
-use crate::model::{Epoch, EventKind, Name, TenantId, TenantSpec};
+use crate::model::{ClusterId, Epoch, EventKind, Name, TenantId, TenantSpec};
 
 impl State {
     #[must_use]
@@ -49,6 +49,12 @@ impl State {
             LostPlace::V1(epoch) => (*epoch, self.events_of(id).0.iter().rev().filter_map(|event| forgotten(&event.kind)).collect()),
             LostPlace::V2(epoch, clusters) => (*epoch, clusters.clone()),
         })
+    }
+
+    /// The clusters that have lost a tenant, and report orphans. The state does not record whose orphans they are.
+    pub(crate) fn may_have_orphan_of(&self, id: TenantId) -> impl Iterator<Item = ClusterId> {
+        let lost = self.lost_places(id).into_iter().flat_map(|(_, clusters)| clusters);
+        lost.filter_map(|name| Some(self.cluster(name.as_str())?.id)).filter(|cluster| self.orphan_count(*cluster) > 0)
     }
 
     /// The backup that a tenant gets if its cluster is lost.

@@ -8,9 +8,11 @@ use roadstead_core::model::backup::{BackupCommand, Cause, Consistency, FINDS_OWN
 use roadstead_core::model::migration::{MoveOptions, Stage};
 use roadstead_core::model::plan::{PlanControl, Purpose};
 use roadstead_core::model::{
-    Ask, Command, Constraints, MAX_EVENTS_PER_TENANT, Millis, ObservedPhase, ObservedTenant, Revision, TenantSpec, Timestamp, TroubleKind,
+    Ask, ClusterInfo, Command, Constraints, MAX_EVENTS_PER_TENANT, Millis, Observation, ObservedPhase, ObservedTenant, Revision,
+    TenantSpec, Timestamp, TroubleKind,
 };
-use roadstead_core::reconcile::backup::expired;
+use roadstead_core::reconcile::TenantSeen;
+use roadstead_core::reconcile::backup::{expired, failed_stop};
 use roadstead_core::rules::backup::trouble;
 use roadstead_core::rules::intent::of_superseded;
 
@@ -155,6 +157,20 @@ fn a_forced_restore_passes_a_failed_save_but_no_failed_check() {
 }
 
 #[test]
+fn even_a_forced_restore_is_aborted_if_the_tenant_does_not_stop() {
+    for command in [BackupCommand::Restore, BackupCommand::ForceRestore] {
+        let (mut fleet, point) = saved();
+        fleet.must(ask(command(name("a"), point)));
+        end_stage(&mut fleet, "a", None);
+        let record = record_of(&fleet, "a");
+        let after = |seconds, stopped| failed_stop(&record, &TenantSeen { stopped, ..TenantSeen::default() }, Millis::from_secs(seconds));
+        assert_eq!([after(299, false), after(300, true)], [None, None]);
+        fleet.must(news(&fleet, "a", after(300, false).unwrap()));
+        assert_eq!(restore_of(&fleet, "a").stage, Aborted);
+    }
+}
+
+#[test]
 fn a_clone_uses_the_repository_of_its_original_only_until_it_is_written() {
     let (mut fleet, point) = saved();
     fleet.must(clone_of("a", "twin", &point));
@@ -193,6 +209,25 @@ fn only_an_orphan_from_a_lost_place_is_stopped() {
     }
     assert_eq!(["c1", "c2", "c3"].map(|other| is_stopped(&fleet, other, old.epoch)), [false; 3]);
     assert_eq!([old.epoch, fleet.state.revision()].map(|epoch| is_stopped(&fleet, "c0", epoch)), [true, false]);
+}
+
+#[test]
+fn a_plan_brings_no_tenant_back_to_its_orphan() {
+    let mut fleet = fleet_with(&[]);
+    add_tenant(&mut fleet, "a", "c0");
+    fail_over(&mut fleet);
+    fleet.report_facts("a", &[("data", 2)], None);
+    end_stage(&mut fleet, "a", None);
+    fleet.must(Ask::CordonCluster { name: name("c0"), cordoned: false });
+    let constraints = Constraints { cluster: Some(name(&home_of(&fleet, "a"))), ..Constraints::default() };
+    for pinned in 0..8 {
+        fleet.must(place(TenantSpec { constraints: constraints.clone(), ..spec(&format!("t{pinned}")) }));
+    }
+    for (orphans, moves) in [(1, 0), (0, 1)] {
+        let info = Some(ClusterInfo { orphans, ..ClusterInfo::default() });
+        fleet.must(Ask::Observe(Box::new(Observation { report: report("c0", None, Vec::new()), tenants: Vec::new(), info })));
+        assert_eq!(made(&fleet, Purpose::Fill { cluster: name("c0") }).moves.len(), moves);
+    }
 }
 
 #[test]

@@ -7,13 +7,15 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{ListParams, ObjectMeta, Patch, PatchParams};
 use kube::{Api, ResourceExt};
-use roadstead_class::certificate_name;
+use roadstead_class::{GivenContent, SecretPlan, certificate_name};
 use serde_json::json;
 
 use super::work::TenantWork;
 use crate::interpreter::Failed;
 use crate::kube::adopted::moves_with_namespace;
 use crate::kube::copies::MOVE_MANAGER;
+use crate::kube::object::managed_fields::MANAGER;
+use crate::kube::object::secrets;
 use crate::kube::record::renders_secret;
 use crate::kube::requests::call;
 
@@ -67,6 +69,11 @@ impl TenantWork<'_> {
             let unreadable =
                 |_| Failed::Refused(format!("the secret `{name}` has arrived unreadable: run the same version of both agents"));
             let secret = portable(name, serde_json::from_str(text).map_err(unreadable)?, is_adopted);
+            if let Some(plan) = self.unknown_secrets()?.into_iter().find(|plan| plan.manifest.id.name == name) {
+                let body = secrets::body(plan, json!(secret.data), None);
+                self.writer.apply(&plan.manifest.id, &self.namespace, &body, MANAGER).await?;
+                continue;
+            }
             call(&format!("Secret/{name}"), api.patch(name, &PatchParams::apply(MOVE_MANAGER).force(), &Patch::Apply(&secret))).await?;
         }
         Ok(())
@@ -85,7 +92,19 @@ impl TenantWork<'_> {
         };
         let certificates = rendered.certificates.iter().map(|name| (key(name), name.as_str()));
         let others = rendered.moving_secrets.iter().map(|name| (format!("{OTHER_PREFIX}{name}"), name.as_str()));
-        Ok(certificates.chain(others).filter(|(_, name)| !renders_secret(rendered, name)).collect())
+        let unknown =
+            self.unknown_secrets()?.into_iter().map(|plan| &*plan.manifest.id.name).map(|name| (format!("{OTHER_PREFIX}{name}"), name));
+        Ok(certificates.chain(others).filter(|(_, name)| !renders_secret(rendered, name)).chain(unknown).collect())
+    }
+
+    /// The given secrets that the placement service cannot supply, such as those of an adopted tenant's clone.
+    fn unknown_secrets(&self) -> Result<Vec<&SecretPlan>, Failed> {
+        Ok(self
+            .rendered()?
+            .secrets
+            .iter()
+            .filter(|plan| plan.given().is_some_and(|it| matches!(it.content, GivenContent::Unknown)))
+            .collect())
     }
 }
 

@@ -84,9 +84,10 @@ impl TenantWork<'_> {
         for name in volumes::foreign(&self.read_record().await?, &claims, &names) {
             let id = core_object(CLAIM, &name);
             match self.live(&id).filter(|live| !live.deleting) {
-                // A restore has saved all of an operator's claims.
-                Some(live) if intent.refill.is_some() || was_created_for(&live, intent.id, intent.epoch) => {
-                    self.writer.delete(&id, &self.namespace, &live).await?
+                Some(live) if was_created_for(&live, intent.id, intent.epoch) => self.writer.delete(&id, &self.namespace, &live).await?,
+                Some(live) if intent.refill.is_some() => {
+                    claims.iter().filter(|claim| claim.name_any() == name).try_for_each(volumes::check_saved)?;
+                    self.writer.delete(&id, &self.namespace, &live).await?;
                 }
                 Some(_) => {
                     let step = "delete it if its data is not needed";

@@ -6,7 +6,6 @@ use k8s_openapi::api::core::v1::{Namespace, PersistentVolumeClaim, Secret};
 use kube::api::{DeleteParams, Patch, Preconditions};
 use kube::{Api, ResourceExt};
 use roadstead_core::model::backup::{Consistency, StoreSpec};
-use roadstead_core::model::intent::Refill;
 use roadstead_core::reconcile::{Action, Part};
 use serde_json::{Value, json};
 use tokio::sync::watch;
@@ -20,7 +19,7 @@ use super::room::{ROOM_ANNOTATION, Room};
 use super::snapshots::{self, Snapshots};
 use super::stand_ins::{self, StandIns};
 use super::totals::Meter;
-use super::volumes::{self, MovingVolume};
+use super::volumes::{self, MovingVolume, SAVED_ANNOTATION, is_bound, is_replacement};
 use super::{MOVE_MANAGER, MoveSettings, guard, manifests};
 use crate::backup::{Call, Contents, Credentials, Hook, Job, TenantData};
 use crate::interpreter::{DesiredTenant, Failed};
@@ -28,7 +27,7 @@ use crate::kube::actions::TenantWork;
 use crate::kube::cluster::KubeInterpreter;
 use crate::kube::errors;
 use crate::kube::observe::namespace::namespace_of;
-use crate::kube::record::Record;
+use crate::kube::record::core_object;
 use crate::kube::requests::{call, call_opt, patch_as};
 use crate::mover_pod::protocol::{Event, Order, SecretData};
 
@@ -69,11 +68,6 @@ impl KubeInterpreter {
             mounted: watch::channel(Some(Ok(Places::new()))).1,
         }))
     }
-}
-
-/// Whether a claim has the name of a recorded volume, but another UID.
-fn is_replacement(record: &Record, claim: &PersistentVolumeClaim) -> bool {
-    record.volumes.values().any(|volume| volume.claim == claim.name_any() && volume.uid.is_some() && volume.uid != claim.uid())
 }
 
 struct Claims {
@@ -127,9 +121,9 @@ impl Claims {
         loop {
             let (record, claims) = self.cluster.record_and_claims(&self.desired).await?;
             let found = claims.iter().find(|claim| is_replacement(&record, claim) && volumes.iter().any(|it| it.name == claim.name_any()));
-            let Some((name, uid)) = found.map(|claim| (claim.name_any(), claim.uid())) else {
-                return Ok(());
-            };
+            let Some(claim) = found else { return Ok(()) };
+            volumes::check_saved(claim)?;
+            let (name, uid) = (claim.name_any(), claim.uid());
             if began.elapsed() > MOUNT_WITHIN {
                 return Err(errors::retry(format!("claim {name} has replaced the tenant's volume, and its deletion does not end")));
             }
@@ -140,6 +134,13 @@ impl Claims {
             call_opt(&format!("PersistentVolumeClaim/{name}"), api.delete(&name, &same)).await?;
             tokio::time::sleep(RETRY_PAUSE).await;
         }
+    }
+
+    /// The tenant's volumes that a backup lacks.
+    async fn later_volumes(&self, contents: &Contents) -> Result<Vec<MovingVolume>, Failed> {
+        let (record, mut claims) = self.cluster.record_and_claims(&self.desired).await?;
+        claims.retain(|claim| is_bound(claim) && !is_replacement(&record, claim) && !contents.volumes.contains_key(&claim.name_any()));
+        volumes::list(&record, &[], &claims, &self.settings.storage)
     }
 
     /// Returns whether the class's hook has run.
@@ -197,8 +198,16 @@ impl TenantData for Claims {
             intact?;
         }
         // A restore also saves a claim that has replaced a volume, unless that claim is not bound: it has no data, and may never mount.
-        let is_bound = |claim: &PersistentVolumeClaim| claim.spec.as_ref().is_some_and(|spec| spec.volume_name.is_some());
         claims.retain(|claim| is_bound(claim) || !is_replacement(&record, claim));
+        let is_unrecorded =
+            |claim: &&PersistentVolumeClaim| is_replacement(&record, claim) || of_operators.iter().any(|it| it.name == claim.name_any());
+        for claim in Vec::from_iter(claims.iter().filter(is_unrecorded).filter(|_| may_be_damaged)) {
+            let patch = json!({"metadata": {"annotations": {SAVED_ANNOTATION: claim.uid()}}});
+            self.pods
+                .writer
+                .merge(&core_object("PersistentVolumeClaim", &claim.name_any()), &self.pods.namespace, patch, MOVE_MANAGER)
+                .await?;
+        }
         record.volumes.values_mut().for_each(|volume| volume.uid = None);
         let existing: Vec<_> =
             desired.intent.volumes.iter().filter(|it| claims.iter().any(|claim| claim.name_any() == it.name.as_str())).cloned().collect();
@@ -231,17 +240,17 @@ impl TenantData for Claims {
         self.mount(&self.listed.0.clone(), &empty, true).await.map(|()| true)
     }
 
-    async fn receive(&mut self, contents: &Contents) -> Result<(), Failed> {
+    async fn receive(&mut self, contents: &Contents) -> Result<Vec<String>, Failed> {
         let parsed = serde_json::from_value(json!([Vec::from_iter(contents.volumes.values()), contents.secrets]));
         let (all, secrets): (Vec<MovingVolume>, SecretData) =
             parsed.map_err(|_| Failed::Refused("this is no backup of a Kubernetes cluster".to_owned()))?;
         self.check_may_write().await?;
-        if self.desired.intent.refill == Some(Refill::Saved) {
-            self.delete_replacements(&all).await?;
-        }
+        self.delete_replacements(&all).await?;
         TenantWork::new(&self.pods.writer, &self.desired).forget_lost(&all).await?;
-        self.mount(&all, &StandIns::new(), false).await?;
-        TenantWork::new(&self.pods.writer, &self.desired).put_received_secrets(&secrets).await
+        let later = self.later_volumes(contents).await?;
+        self.mount(&[all, later.clone()].concat(), &StandIns::new(), false).await?;
+        TenantWork::new(&self.pods.writer, &self.desired).put_received_secrets(&secrets).await?;
+        Ok(later.into_iter().map(|volume| volume.name).collect())
     }
 
     async fn swap_note(&mut self, change: Option<(&str, &str)>) -> Result<String, Failed> {
@@ -262,7 +271,7 @@ impl TenantData for Claims {
             Some((_, (mover, mounted))) => (mover, volume.map(|_| mounted)),
             None => (self.mover_without_volumes().await?, None),
         };
-        if matches!(call.job, Job::Fill(_)) {
+        if matches!(call.job, Job::Fill(_) | Job::Empty) {
             self.check_may_write().await?;
         }
         let (mut connection, meter) = (MoverCall::new(&self.pods.writer.client, &mover).await?, Meter::default());

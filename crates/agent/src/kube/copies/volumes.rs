@@ -24,6 +24,8 @@ pub(super) const SECRETS: &str = "_secrets";
 const ENTRY: &str = "_volumes";
 /// The only key of [`ENTRY`].
 const KEY: &str = "list";
+/// A restore puts a claim's own UID here when it begins to save a claim that the record does not list.
+pub(super) const SAVED_ANNOTATION: &str = "roadstead.dev/saved";
 
 /// A volume that moves. Agents of different versions exchange this type, so new fields need defaults.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -91,7 +93,7 @@ pub(crate) fn list(
         if claim.metadata.deletion_timestamp.is_some() && of_class.iter().all(|volume| volume.name.as_str() != name) {
             continue;
         }
-        if recorded.uid.is_some() && recorded.uid != claim.uid() {
+        if is_replacement(record, claim) {
             let why = format!("claim {name} has replaced the tenant's volume, and is not copied: check its data, and delete the claim");
             return Err(Failed::Refused(why));
         }
@@ -101,6 +103,23 @@ pub(crate) fn list(
         Some(missing) => Err(errors::retry(format!("volume {} does not exist", missing.name))),
         None => Ok(volumes),
     }
+}
+
+/// Whether a claim has the name of a recorded volume, but another UID.
+pub(super) fn is_replacement(record: &Record, claim: &PersistentVolumeClaim) -> bool {
+    record.volumes.values().any(|volume| volume.claim == claim.name_any() && volume.uid.is_some() && volume.uid != claim.uid())
+}
+
+pub(super) fn is_bound(claim: &PersistentVolumeClaim) -> bool {
+    claim.spec.as_ref().is_some_and(|spec| spec.volume_name.is_some())
+}
+
+/// Keeps a restore from deleting data that has appeared after its stage `Save`.
+pub(crate) fn check_saved(claim: &PersistentVolumeClaim) -> Result<(), Failed> {
+    if is_bound(claim) && claim.annotations().get(SAVED_ANNOTATION) != claim.metadata.uid.as_ref() {
+        return Err(Failed::Refused(format!("claim {} is in the way, and was not saved: check its data, and delete it", claim.name_any())));
+    }
+    Ok(())
 }
 
 fn describe(name: &str, claim: &PersistentVolumeClaim, storage: &BTreeMap<String, String>) -> Result<MovingVolume, Failed> {

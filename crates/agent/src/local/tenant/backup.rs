@@ -51,7 +51,7 @@ impl Tenant {
         Some(command.into())
     }
 
-    pub(in crate::local) fn receive(&mut self, intent: &TenantIntent, contents: &Contents) -> Result<(), Failed> {
+    pub(in crate::local) fn receive(&mut self, intent: &TenantIntent, contents: &Contents) -> Result<Vec<String>, Failed> {
         self.check_owner(intent)?;
         if !self.record.receiving || !self.processes.is_empty() {
             return Err(Failed::Refused("refusing to overwrite volumes that the tenant may have used".to_owned()));
@@ -72,6 +72,9 @@ impl Tenant {
         }
         write_whole(&self.generated_file(), json!(keys).to_string().as_bytes()).map_err(unwritten)?;
         self.record_received_secrets();
-        self.save()
+        self.save()?;
+        let later =
+            self.record.volumes.iter().filter(|(name, volume)| !contents.volumes.contains_key(*name) && self.has_volume(name, volume));
+        Ok(later.map(|(name, _)| name.clone()).collect())
     }
 }

@@ -19,17 +19,15 @@ use crate::verbs::waiting::Waiting;
 
 pub(in crate::verbs) struct Recovery {
     keys: Keys,
-    /// The failover that begins the restores.
-    plan: Option<String>,
-    /// Restores from before this revision are not the plan's.
-    planned_at: Option<Revision>,
+    /// The failover that begins the restores, and its revision. Earlier restores are not the plan's.
+    plan: Option<(String, Revision)>,
     /// The tenants with a backup whose outcome is open.
     open: BTreeSet<String>,
 }
 
 impl Recovery {
     pub(super) fn of_new_tenants(keys: Keys, open: BTreeSet<String>) -> Self {
-        Self { keys, plan: None, planned_at: None, open }
+        Self { keys, plan: None, open }
     }
 
     /// Checks that the keys open the backups of all tenants of a plan.
@@ -42,7 +40,7 @@ impl Recovery {
                 open.insert(tenant.name);
             }
         }
-        Ok(Self { keys, planned_at: plan.revision.as_ref().and_then(revision), plan: Some(plan.name), open })
+        Ok(Self { keys, plan: Some((plan.name, plan.revision.as_ref().and_then(revision).unwrap_or_default())), open })
     }
 
     /// Waits until the plan has ended, and each restore has ended or failed. Returns the restored tenants.
@@ -53,9 +51,10 @@ impl Recovery {
         waiting: Waiting,
     ) -> Result<Vec<String>, Failure> {
         let (mut restored, mut printed, mut blocked) = (Vec::new(), String::new(), BTreeSet::new());
+        let planned_at = self.plan.as_ref().map(|(_, revision)| *revision);
         loop {
             let state = match &self.plan {
-                Some(plan) => client.plan(plan).await?.status.unwrap_or_default().state(),
+                Some((plan, _)) => client.plan(plan).await?.status.unwrap_or_default().state(),
                 None => v1::PlanState::Done,
             };
             let (has_ended, mut unplaced) = (matches!(state, v1::PlanState::Done | v1::PlanState::Aborted), 0);
@@ -69,8 +68,7 @@ impl Recovery {
                     continue;
                 };
                 self.keys.unlock(client, &tenant).await?;
-                let restore =
-                    status_of(&tenant).restore.filter(|it| it.id.as_ref().and_then(revision) > self.planned_at).unwrap_or_default();
+                let restore = status_of(&tenant).restore.filter(|it| it.id.as_ref().and_then(revision) > planned_at).unwrap_or_default();
                 let status = tenant.status.unwrap_or_default();
                 unplaced += usize::from(status.binding.is_none());
                 if let Some(trouble) = status.trouble.filter(|it| it.kind() == v1::trouble::Kind::Blocked && is_open(&restore))
@@ -84,7 +82,9 @@ impl Recovery {
                         print_note!("tenant/{name} was restored from {}", phrase(backup));
                         restored.push(name.clone());
                     } else if restore.id.is_none() {
-                        print_note!("tenant/{name} got no backup: `roadstead events {name}` shows with which copy it goes on");
+                        print_note!(
+                            "tenant/{name} was not restored: `roadstead events {name}` shows with which copy of its data it goes on"
+                        );
                     }
                     self.open.remove(&name);
                 }

@@ -3,6 +3,7 @@
 use roadstead_api::v1;
 use roadstead_api::v1::RestoreStage as Stage;
 use roadstead_client::Client;
+use roadstead_core::model::backup::DID_NOT_STOP;
 
 use super::{READ_EVERY, backups_of, status_of};
 use crate::failure::{Exit, Failure};
@@ -33,7 +34,7 @@ pub(super) async fn choose(client: &Client, tenant: &v1::Tenant, at: Option<jiff
 }
 
 pub(super) fn warn_if_live(name: &str, backup: &v1::Backup) {
-    if backup.consistency() == v1::BackupConsistency::Live {
+    if backup.consistency() == v1::BackupConsistency::Live && backup.size_bytes > 0 {
         print_note!("warning: the files of tenant/{name} may have changed while they were read: check its databases afterwards");
     }
 }
@@ -46,7 +47,7 @@ pub(super) fn is_open(restore: &v1::Restore) -> bool {
 pub(super) fn check(name: &str, restore: &v1::Restore) -> Result<(), Failure> {
     let next = if is_open(restore) {
         "the tenant stays stopped, and its agent tries again: remove the cause, or restore another backup"
-    } else if restore.error.starts_with("the backup of its present data") {
+    } else if restore.error.starts_with("the backup of its present data") && !restore.error.contains(DID_NOT_STOP) {
         "its data is unchanged; --i-know overwrites that data without a copy"
     } else {
         "its data is unchanged"
@@ -73,6 +74,7 @@ pub(super) async fn follow(client: &Client, name: &str, backup: &v1::Backup, wai
             _ if !status.locked_out.is_empty() && status.origin.is_some() => "waiting for the password of the backup",
             _ if !status.locked_out.is_empty() => "waiting for `roadstead backup unlock`",
             Stage::Check => "checking the backup",
+            Stage::Save if let Some(stop) = trouble.as_ref().filter(|it| it.why.starts_with("it is being stopped: ")) => &stop.why,
             Stage::Save => "stopping the tenant, and saving its present data",
             Stage::Write if let Some(block) = trouble.as_ref().filter(|it| it.kind() == v1::trouble::Kind::Blocked) => &block.why,
             Stage::Write | Stage::Aborted | Stage::Unspecified => "writing the backup",

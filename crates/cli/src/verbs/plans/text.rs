@@ -223,7 +223,11 @@ fn staying(plan: &v1::Plan, max_rows: usize) -> String {
     };
     let (elsewhere, here): (Vec<_>, Vec<_>) = plan.staying.iter().partition(|stays| stays.why == RUNS_ELSEWHERE);
     let count = (plan.totals.unwrap_or_default().staying as usize).max(plan.staying.len()) - elsewhere.len();
-    let title = if kind_of(plan) == v1::PlanKind::Failover { "Staying, unless their loss is accepted" } else { "Staying" };
+    let title = match kind_of(plan) {
+        v1::PlanKind::Failover if has_backups(plan) => "Staying, unless they are restored or their loss is accepted",
+        v1::PlanKind::Failover => "Staying, unless their loss is accepted",
+        _ => "Staying",
+    };
     let lists =
         [list(title, &here, count), list("Running elsewhere; --accept-loss gives up only their copies", &elsewhere, elsewhere.len())];
     lists.into_iter().flatten().collect::<Vec<_>>().join("\n")

@@ -9,6 +9,8 @@ use crate::model::{ClusterId, Name, Revision, Timestamp};
 /// The trouble of a tenant that a failover has brought back to a cluster that still has its volumes.
 pub const FINDS_OWN_VOLUMES: &str =
     "its cluster still has its earlier volumes: `roadstead restore --abort` keeps them, and a later restore saves them first";
+/// The start of the error with which an agent ends [`RestoreStage::Save`] before it has read anything.
+pub const DID_NOT_STOP: &str = "the tenant did not stop";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Backups {
