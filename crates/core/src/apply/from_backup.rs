@@ -2,10 +2,10 @@
 //! of any data.
 
 use super::applier::Applier;
-use crate::model::backup::{LostPlace, Point, Restore, RestoreStage};
+use crate::model::backup::{DID_NOT_STOP, LostPlace, Point, Restore, RestoreStage};
 use crate::model::secret::Resealed;
 use crate::model::{Binding, ClusterId, Epoch, EventKind, FeatureLevel, Phase, Revision, Tenant, TenantFacts, TenantId};
-use crate::rules::backup::with_version_of;
+use crate::rules::backup::{keeps_disks_in, with_version_of};
 
 /// How many of a tenant's lost clusters are remembered.
 const MAX_LOST_CLUSTERS: usize = 8;
@@ -66,7 +66,11 @@ impl Applier<'_> {
 
     pub(super) fn end_stage(&mut self, cluster: ClusterId, id: TenantId, stage: RestoreStage, result: Result<Vec<Resealed>, String>) {
         let is_forced = self.state.backups_of(id).is_some_and(|it| it.restoring().is_some_and(|open| Some(open.id) == it.extras.forced));
+        // `Write` would wait for the stop too, and cannot be aborted.
+        let is_stuck =
+            self.state.level() >= FeatureLevel::SURVIVING_DISKS && result.as_ref().is_err_and(|why| why.starts_with(DID_NOT_STOP));
         match (stage, result) {
+            (RestoreStage::Save, Err(why)) if is_stuck => self.abort_restore(id, &why),
             (RestoreStage::Check, Ok(_)) => self.change_restore(id, |restore| restore.stage = RestoreStage::Save),
             (RestoreStage::Save, Ok(_)) => self.begin_to_write(id),
             (RestoreStage::Save, Err(_)) if is_forced => self.begin_to_write(id),
@@ -123,12 +127,14 @@ impl Applier<'_> {
         self.restart_time_of_member(id);
     }
 
-    /// Takes a tenant out of a lost cluster. If it `restores`, it gets its backup, unless it has a newer old copy.
+    /// Takes a tenant out of a lost cluster. If it `restores`, it gets its backup, unless it keeps its disks or has a newer old copy.
     pub(super) fn lose_place(&mut self, lost: ClusterId, id: TenantId, restores: bool) {
         let place = |this: &Self| this.state.tenant_by_id(id)?.phase.binding();
         let (before, was_restoring) = (place(self).filter(|binding| binding.cluster == lost), self.state.restore_of(id).is_some());
         let live_copy = self.live_copy_of(id);
+        let with_disks = self.state.tenant_by_id(id).and_then(|tenant| keeps_disks_in(self.state, &tenant));
         self.forget_tenant(lost, id);
+        let restores = restores && place(self).is_none_or(|copy| Some(copy.cluster) != with_disks);
         let Some(before) = before else { return };
         if self.state.level() >= FeatureLevel::RECOVERY && self.state.tenant_by_id(id).is_some() {
             self.record_lost_place(id, lost, before.epoch);

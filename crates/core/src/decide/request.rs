@@ -396,12 +396,8 @@ fn backup(state: &State, command: &BackupCommand) -> Decided {
     rules::backup::check_backup(state, command)?;
     if let BackupCommand::Report(report) = command {
         let cluster = find_cluster(state, &report.cluster)?;
-        let mut new = report.news.iter().filter(|news| rules::backup::is_news(state, cluster, news)).peekable();
-        if new.peek().is_none() {
+        if !report.news.iter().any(|news| rules::backup::is_news(state, cluster, news)) {
             return Ok(Decision::unchanged(state.revision()));
-        }
-        if let Some(abort) = new.find_map(|news| rules::backup::abort_instead(state, news)) {
-            return Ok(Decision::Propose(Command::Backup(Box::new(abort))));
         }
     }
     Ok(Decision::Propose(Command::Backup(Box::new(command.clone()))))

@@ -184,9 +184,12 @@ impl FeatureLevel {
     /// Lost places name their clusters, and a failover that restores keeps its cluster declared. A half-written tenant can be purged after
     /// a restore of the service.
     pub const LOST_CLUSTERS: Self = Self(21);
+
+    /// A failover restores nothing over shared disks with the tenant's latest data. A forced restore ends if its tenant does not stop.
+    pub const SURVIVING_DISKS: Self = Self(22);
 }
 
 /// The level of the first release.
 pub const FIRST_LEVEL: FeatureLevel = FeatureLevel(1);
 /// The highest level that this version understands.
-pub const SUPPORTED_LEVEL: FeatureLevel = FeatureLevel(21);
+pub const SUPPORTED_LEVEL: FeatureLevel = FeatureLevel(22);

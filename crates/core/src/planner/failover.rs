@@ -41,9 +41,7 @@ struct Survivors<'a> {
 
 impl<'a> Survivors<'a> {
     fn casualty(&mut self, cache: &mut PlacementCache, ledger: &mut Ledger, tenant: &'a Tenant) -> Casualty {
-        // Only the requests include the claims of operators.
-        let bytes = volume_bytes(self.state, tenant).max(tenant.spec.requests.total.storage.0);
-        let copy = self.copies.get(&tenant.id).copied();
+        let (bytes, copy) = (volume_bytes(self.state, tenant), self.copies.get(&tenant.id).copied());
         let restart = if tenant.phase.is_deleted() {
             Err("it has been deleted".to_owned())
         } else {

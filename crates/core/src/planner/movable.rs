@@ -34,7 +34,7 @@ fn examine(task: &Task<'_>, cluster: ClusterId, tenant: Tenant) -> Option<Examin
     let reported = obstacles.iter().rfind(|(side, at, _)| (*side, *at) == (Side::Source, cluster)).map(|(_, _, what)| what.as_str());
     let blocked = blocked_targets(state, &tenant, way_of_next_move(state, &tenant)).into_iter().map(|(cluster, _)| cluster);
     // A tenant that must leave tries such a cluster, because the orphans may be those of others.
-    let with_orphan = state.may_have_orphan_of(tenant.id).filter(|_| !task.must_leave(cluster, binding.shard));
+    let with_orphan = state.may_have_orphan_of(tenant.id).map(|lost| lost.id).filter(|_| !task.must_leave(cluster, binding.shard));
     let blocked: Vec<_> =
         blocked.chain(with_orphan).chain(task.avoided_by(&tenant.spec.class)).chain(worse_targets(state, &tenant)).collect();
     Some(Examined {

@@ -2,7 +2,7 @@
 
 use super::State;
 use crate::model::backup::{BackupPolicy, Backups, LostPlace, Origin, Point, Restore, Store};
-use crate::model::{ClusterId, Epoch, EventKind, Name, TenantId, TenantSpec};
+use crate::model::{Cluster, Epoch, EventKind, Name, TenantId, TenantSpec};
 
 impl State {
     #[must_use]
@@ -51,10 +51,10 @@ impl State {
         })
     }
 
-    /// The clusters that have lost a tenant, and report orphans. The state does not record whose orphans they are.
-    pub(crate) fn may_have_orphan_of(&self, id: TenantId) -> impl Iterator<Item = ClusterId> {
+    /// The clusters that have lost a tenant, and are silent or report orphans. The state does not record whose orphans they are.
+    pub fn may_have_orphan_of(&self, id: TenantId) -> impl Iterator<Item = &Cluster> {
         let lost = self.lost_places(id).into_iter().flat_map(|(_, clusters)| clusters);
-        lost.filter_map(|name| Some(self.cluster(name.as_str())?.id)).filter(|cluster| self.orphan_count(*cluster) > 0)
+        lost.filter_map(|name| Some(&**self.cluster(name.as_str())?)).filter(|cluster| cluster.silent || self.orphan_count(cluster.id) > 0)
     }
 
     /// The backup that a tenant gets if its cluster is lost.

@@ -40,8 +40,12 @@ pub fn add_tenant(fleet: &mut Fleet, tenant: &str, cluster: &str) -> Point {
     let spec = Box::new(TenantSpec { version: "saved".to_owned(), ..spec(tenant) });
     fleet.must(Ask::AdoptTenant { spec, cluster: name(cluster), shard: None });
     fleet.report_facts(tenant, &[("data", 1)], None);
-    fleet.must(news(fleet, tenant, News::Repository(Repository { store: name("vault"), name: tenant.to_owned(), copies: Vec::new() })));
+    begin_repository(fleet, tenant);
     back_up(fleet, tenant)
+}
+
+pub fn begin_repository(fleet: &mut Fleet, tenant: &str) {
+    fleet.must(news(fleet, tenant, News::Repository(Repository { store: name("vault"), name: tenant.to_owned(), copies: Vec::new() })));
 }
 
 /// The agent reports a backup that answers all requests.

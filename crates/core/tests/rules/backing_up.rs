@@ -221,7 +221,7 @@ fn a_plan_brings_no_tenant_back_to_its_orphan() {
     fleet.must(Ask::CordonCluster { name: name("c0"), cordoned: false });
     let constraints = Constraints { cluster: Some(name(&home_of(&fleet, "a"))), ..Constraints::default() };
     for pinned in 0..8 {
-        fleet.must(place(TenantSpec { constraints: constraints.clone(), ..spec(&format!("t{pinned}")) }));
+        fleet.must(place(TenantSpec { constraints: constraints.clone().into(), ..spec(&format!("t{pinned}")) }));
     }
     for (orphans, moves) in [(1, 0), (0, 1)] {
         let info = Some(ClusterInfo { orphans, ..ClusterInfo::default() });

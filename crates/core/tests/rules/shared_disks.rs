@@ -2,6 +2,7 @@
 
 mod world;
 mod safety;
+mod failover;
 
 use roadstead_core::decide::forecast_drain;
 use roadstead_core::model::ObservedPhase::{Receiving, Running};

@@ -1,7 +1,7 @@
 //! Adds to a failover's plan what its tenants will lose, and how long their restores will take.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use roadstead_class::Class;
 use roadstead_core::model::backup::{Consistency, Point};
@@ -66,16 +66,12 @@ fn notes_on_backups(state: &State, plan: &Plan) -> Vec<String> {
         let (count, minutes) = (points.len(), minutes_since(point));
         format!("{HAVE_BACKUPS}: {count}; the oldest, of {name}, is {minutes} min old")
     });
-    let live = points.iter().filter(|(point, _)| point.consistency == Consistency::Live && point.bytes > 0).count();
+    let live = points.iter().filter(|(point, _)| point.consistency == Consistency::Live).count();
     let live = (live > 0)
         .then(|| format!("backups of files that may have changed while they were read: {live}; check their databases afterwards"));
     let moving = points.iter().find(|(_, name)| state.tenant(name.as_str()).is_some_and(|it| state.migration_of(it.id).is_some()));
     let moving = moving.map(|(_, name)| {
         format!("moving tenants such as {name} may have a newer copy than their backup; --restore saves that copy as `Replaced`")
     });
-    let planned: BTreeSet<_> = plan.moves.iter().map(|planned| &planned.tenant).collect();
-    let waiting = Some(points.iter().filter(|(_, name)| !planned.contains(name)).count()).filter(|count| *count > 0);
-    let waiting = waiting
-        .map(|count| format!("tenants with a backup but no place: {count}; with --restore they wait, and spillover may rent for them"));
-    oldest.into_iter().chain(live).chain(moving).chain(waiting).collect()
+    oldest.into_iter().chain(live).chain(moving).collect()
 }

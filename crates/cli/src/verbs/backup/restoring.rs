@@ -3,7 +3,6 @@
 use roadstead_api::v1;
 use roadstead_api::v1::RestoreStage as Stage;
 use roadstead_client::Client;
-use roadstead_core::model::backup::DID_NOT_STOP;
 
 use super::{READ_EVERY, backups_of, status_of};
 use crate::failure::{Exit, Failure};
@@ -47,7 +46,7 @@ pub(super) fn is_open(restore: &v1::Restore) -> bool {
 pub(super) fn check(name: &str, restore: &v1::Restore) -> Result<(), Failure> {
     let next = if is_open(restore) {
         "the tenant stays stopped, and its agent tries again: remove the cause, or restore another backup"
-    } else if restore.error.starts_with("the backup of its present data") && !restore.error.contains(DID_NOT_STOP) {
+    } else if restore.error.starts_with("the backup of its present data") {
         "its data is unchanged; --i-know overwrites that data without a copy"
     } else {
         "its data is unchanged"

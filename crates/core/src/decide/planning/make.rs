@@ -10,6 +10,7 @@ use crate::model::{
     ClusterId, FeatureLevel, Kind, Millis, Name, Phase, Rejection, ShardId, Share, Tenant, TenantId, Timestamp, one_line, places,
 };
 use crate::planner::{self, Casualty, Data, Proposal, Reason, Snapshot, StayReason};
+use crate::rules::backup::keeps_disks_in;
 use crate::rules::capacity::egress_warnings;
 use crate::rules::find_cluster;
 use crate::rules::group::ties;
@@ -18,6 +19,7 @@ use crate::rules::migration::{
     volumes_without_copy,
 };
 use crate::rules::plan::{check_plans_supported, doubt, is_unreachable, obstacle, starts_with_copy};
+use crate::rules::shared_storage::volume_plan;
 use crate::sabotage::{self, Fault};
 use crate::schedule::Cause;
 use crate::state::State;
@@ -263,8 +265,14 @@ fn add_casualties(state: &State, plan: &mut Plan, lost: ClusterId, casualties: &
                 let start = starts_with_copy(state, &tenant, other);
                 let broken = broken_beside_copy(state, &tenant, other).map(|why| format!(", and is misplaced there: {why}"));
                 let lacking = volumes_without_copy(state, &tenant, other).map(|lacks| format!(", which lacks {lacks}"));
+                let disks = match keeps_disks_in(state, &tenant) {
+                    Some(_) => Some(": the same disks, which need no backup; detach them from the lost machines".to_owned()),
+                    None => volume_plan(state, tenant.id)
+                        .shares_disks()
+                        .then(|| ", once its disks are detached from the lost machines".to_owned()),
+                };
                 let room = MAX_TEXT_BYTES.saturating_sub(start.len());
-                start + &one_line(&String::from_iter(lacking.into_iter().chain(broken)), room)
+                start + &one_line(&String::from_iter(lacking.into_iter().chain(broken).chain(disks)), room)
             }
             (Phase::Releasing { .. } | Phase::Retained { .. } | Phase::Purging { .. }, _) => {
                 "it is deleted; its volumes are only there".to_owned()
@@ -291,7 +299,7 @@ fn add_casualties(state: &State, plan: &mut Plan, lost: ClusterId, casualties: &
             _ if casualty.is_some_and(|casualty| casualty.restart_in.is_some()) => "its data is only there".to_owned(),
             _ => {
                 let data = if has_backup {
-                    "with --restore, it waits while "
+                    "with --restore, it waits for room or spillover while "
                 } else if has_data {
                     "its data is only there, and "
                 } else {
@@ -300,7 +308,8 @@ fn add_casualties(state: &State, plan: &mut Plan, lost: ClusterId, casualties: &
                 format!("{data}no cluster takes it: {}", casualty.map_or("it moves", |casualty| &casualty.why_not))
             }
         };
-        let (why, bytes) = (one_line(&why, MAX_TEXT_BYTES), volume_bytes(state, &tenant));
+        // Only the requests include the claims of operators.
+        let (why, bytes) = (one_line(&why, MAX_TEXT_BYTES), volume_bytes(state, &tenant).max(tenant.spec.requests.total.storage.0));
         plan.staying.push(Staying { id: tenant.id, tenant: tenant.spec.name, why, bytes });
     }
     plan.staying_count = plan.staying.len() as u32;

@@ -2,7 +2,7 @@
 
 use super::check_new_tenant;
 use super::status::{ERASED, LOCKED, is_locked, locked_out, why_paused};
-use crate::model::backup::{BackupCommand, DID_NOT_STOP, FINDS_OWN_VOLUMES, News, Point, RestoreStage, StoreSpec};
+use crate::model::backup::{BackupCommand, FINDS_OWN_VOLUMES, News, Point, RestoreStage, StoreSpec};
 use crate::model::{
     ClusterId, Epoch, Kind, Name, Phase, Rejection, Revision, Tenant, TenantId, TenantSpec, VolumeSpec, expect, in_use, invalid, not_found,
     place_in,
@@ -147,13 +147,6 @@ pub(crate) fn with_version_of(state: &State, tenant: &Tenant, point: &Point) -> 
     resolve(state, &mut spec)?;
     tenant.phase.binding().map_or(Ok(()), |binding| check_sizes_in(state, state.ledger(), tenant, &spec, binding))?;
     Ok(spec)
-}
-
-/// The abort of a forced restore whose tenant did not stop. That restore would pass its failed `Save`, and then wait without a way back.
-pub(crate) fn abort_instead(state: &State, (id, _, news): &(TenantId, Epoch, News)) -> Option<BackupCommand> {
-    let News::Stage(restore, RestoreStage::Save, Err(why)) = news else { return None };
-    let is_stuck = why.starts_with(DID_NOT_STOP) && state.backups_of(*id)?.extras.forced == Some(*restore);
-    state.tenant_by_id(*id).filter(|_| is_stuck).map(|tenant| BackupCommand::AbortRestore(tenant.spec.name))
 }
 
 /// Whether a piece of a cluster's report counts, and changes the state.

@@ -1,0 +1,18 @@
+//! Which tenants of a lost cluster need no backup, because another cluster has the same disks.
+
+use crate::model::migration::Stage;
+use crate::model::shared_storage::VolumePlan;
+use crate::model::{ClusterId, FeatureLevel, Tenant};
+use crate::rules::migration::{migration_of, place_without, was_changed_in};
+use crate::rules::shared_storage::volume_plan;
+use crate::state::State;
+
+/// The other cluster of a move, if it has claims for all disks. After a change of the tenant, that cluster may lack a volume or secret.
+pub(crate) fn keeps_disks_in(state: &State, tenant: &Tenant) -> Option<ClusterId> {
+    let (moving, record) = migration_of(state, tenant).filter(|_| state.level() >= FeatureLevel::SURVIVING_DISKS)?;
+    let (_, other) = place_without(state, moving.serving().cluster, tenant)?;
+    let names_all = !matches!(moving.stage, Stage::Cleanup | Stage::RollBack) && volume_plan(state, tenant.id) == VolumePlan::AllReattached;
+    let key = state.secret_key(other.cluster);
+    let has_secrets = state.secrets_of(tenant.id).is_none_or(|all| all.given.values().all(|secret| secret.copy_for(key).is_some()));
+    (names_all && has_secrets && !record.has_lost_copy() && !was_changed_in(state, tenant, &record)).then_some(other.cluster)
+}

@@ -1,0 +1,35 @@
+//! The loss of a cluster whose tenant has a backup, and disks that another cluster names too.
+
+use roadstead_core::model::migration::Stage;
+use roadstead_core::model::plan::{PlanControl, Purpose};
+use roadstead_core::model::{Ask, Command, TenantSpec};
+
+use super::super::plan_fleet::{act, control, home_of, id_of, made, store};
+use super::world::World;
+use crate::common::backups::{add_tenant, back_up, begin_repository};
+use crate::common::{name, spec};
+
+#[test]
+fn a_failover_restores_over_shared_disks_only_if_the_tenant_has_changed() {
+    for (stage, has_changed) in [(Stage::Quiesce, false), (Stage::Soak, false), (Stage::Soak, true)] {
+        let (mut world, saved) = (World::new(), TenantSpec { version: "saved".to_owned(), ..spec("a") });
+        let update = |spec| Ask::UpdateTenant { spec: Box::new(spec), expected: None };
+        add_tenant(&mut world.fleet, "other", "c2");
+        world.fleet.must(update(saved.clone()));
+        world.move_to(1);
+        world.run_until(stage);
+        let fleet = &mut world.fleet;
+        if has_changed {
+            fleet.must(update(TenantSpec { priority: 1, ..saved }));
+        }
+        begin_repository(fleet, "a");
+        back_up(fleet, "a");
+        let lost = home_of(fleet, "a");
+        fleet.command(Command::MarkSilent { cluster: id_of(fleet, &lost) });
+        fleet.must(store(made(fleet, Purpose::Failover { cluster: name(&lost) })));
+        fleet.must(control("p", PlanControl::Restore { accepts_loss: false }));
+        act(fleet);
+        assert_ne!(home_of(fleet, "a"), lost);
+        assert_eq!(fleet.state.restore_of(fleet.tenant("a").id).is_some(), has_changed, "{stage:?}");
+    }
+}
