@@ -26,6 +26,9 @@ pub enum Job {
     Save {
         volume: String,
         tag: String,
+        /// Whether the tenant may delete files meanwhile.
+        #[serde(default)]
+        is_in_use: bool,
     },
     Commit {
         manifest: Value,
@@ -80,7 +83,7 @@ impl Job {
                     listed => Ok(serde_json::from_slice(&listed?)?),
                 };
             }
-            Self::Save { volume, tag } => return Ok(json!(save(restic, volume, tag).await?)),
+            Self::Save { volume, tag, is_in_use } => return Ok(json!(save(restic, volume, tag, *is_in_use).await?)),
             Self::Manifest(tag) => {
                 let found = restic.run(&["dump", "--no-lock", "--host", MANIFEST, "--tag", tag, "latest", MANIFEST], &[]).await?;
                 return Ok(serde_json::from_slice(&found)?);
@@ -126,7 +129,7 @@ fn without_files(volume: &Path) -> io::Result<Files> {
     fs::metadata(volume).map(|top| Files { snapshot: None, bytes: 0, top: [top.uid(), top.gid(), top.mode()] })
 }
 
-async fn save(restic: &Restic<'_>, volume: &str, tag: &str) -> Result<Files, Error> {
+async fn save(restic: &Restic<'_>, volume: &str, tag: &str, is_in_use: bool) -> Result<Files, Error> {
     #[derive(Deserialize)]
     struct Summary {
         snapshot_id: String,
@@ -136,8 +139,14 @@ async fn save(restic: &Restic<'_>, volume: &str, tag: &str) -> Result<Files, Err
     if fs::read_dir(restic.folder)?.next().is_none() {
         return Ok(empty);
     }
+    // Files also vanish if the volume is unmounted.
+    let identity = || fs::metadata(restic.folder.canonicalize()?).map(|top| (top.dev(), top.ino()));
+    let before = identity()?;
     // The volume's path changes with each pod, so the host alone finds the previous snapshot.
-    let output = restic.run_locking(&["backup", "--host", volume, "--group-by=host", "--tag", tag, "."], &[]).await?;
+    let output = match restic.run_locking(&["backup", "--host", volume, "--group-by=host", "--tag", tag, "."], &[]).await {
+        Err(Error { usable: Some(output), .. }) if is_in_use && identity()? == before => output,
+        result => result?,
+    };
     let summary: Summary = serde_json::from_slice(&output)?;
     Ok(Files { snapshot: Some(summary.snapshot_id), bytes: summary.total_bytes_processed, ..empty })
 }

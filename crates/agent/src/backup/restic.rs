@@ -20,11 +20,14 @@ use tokio::time::timeout;
 use crate::failed::Failed;
 
 /// restic's exit codes from version 0.17 on.
+const INCOMPLETE: i32 = 3;
 pub(super) const NO_REPOSITORY: i32 = 10;
 pub(super) const LOCKED: i32 = 11;
 pub(super) const WRONG_PASSWORD: i32 = 12;
 /// The error for that last code.
 const NO_KEY: &str = "wrong password: the repository was erased, or its key is damaged";
+/// The ends of errors after which a snapshot still has every file that exists.
+const HARMLESS: [&str; 2] = ["no such file or directory", "storing the file again"];
 /// Lets `dump` only read.
 pub(super) const DISCARD: &str = "--target=/dev/null";
 /// The starts of the variables that credentials may set. Others could make restic run a program.
@@ -77,6 +80,8 @@ impl std::fmt::Debug for Repository {
 #[derive(Debug)]
 pub(super) struct Error {
     pub(super) code: Option<i32>,
+    /// The output of a backup whose errors were all [`HARMLESS`].
+    pub(super) usable: Option<Vec<u8>>,
     why: String,
 }
 
@@ -88,7 +93,7 @@ impl<E: std::error::Error> From<E> for Error {
 
 impl Error {
     pub(super) fn of(why: impl Into<String>) -> Self {
-        Self { code: None, why: why.into() }
+        Self { code: None, usable: None, why: why.into() }
     }
 }
 
@@ -132,7 +137,11 @@ impl Restic<'_> {
         // These two commands show no progress.
         let is_at_work = AtomicBool::new(verb == "forget" || arguments.contains(&DISCARD));
         let retries = watch::Sender::new(0);
-        let count_retry = |line: &[u8]| retries.send_modify(|it| *it += usize::from(String::from_utf8_lossy(line).contains(RETRIES_FIRST)));
+        let has_gaps = AtomicBool::new(false);
+        let on_error = |line: &[u8]| {
+            retries.send_modify(|it| *it += usize::from(String::from_utf8_lossy(line).contains(RETRIES_FIRST)));
+            has_gaps.fetch_or(!is_harmless(line), Ordering::Relaxed);
+        };
         let silence = async {
             let is_unreachable = timeout(QUICK, retries.subscribe().wait_for(|it| *it >= MAX_FIRST_RETRIES)).await.is_ok();
             is_unreachable || !is_at_work.load(Ordering::Relaxed)
@@ -142,7 +151,7 @@ impl Restic<'_> {
                 child.wait(),
                 write,
                 collect(stdout, &mut output, MAX_OUTPUT_BYTES.0, |_| is_at_work.store(true, Ordering::Relaxed)),
-                collect(stderr, &mut errors, MAX_OUTPUT_BYTES.1, count_retry)
+                collect(stderr, &mut errors, MAX_OUTPUT_BYTES.1, on_error)
             )
             .0
         };
@@ -150,15 +159,16 @@ impl Restic<'_> {
             status = all => Some(status?),
             true = silence => None,
         };
-        match status {
-            Some(status) if status.success() => Ok(output),
-            Some(status) if status.code() == Some(WRONG_PASSWORD) => Err(Error { code: status.code(), why: NO_KEY.to_owned() }),
-            Some(status) if status.code() == Some(NO_REPOSITORY) => {
-                Err(Error { code: status.code(), why: "its repository is gone: put it back, or give the tenant another store".to_owned() })
-            }
-            Some(status) => Err(Error { code: status.code(), why: format!("restic {verb} ({status}): {}", messages(&errors)) }),
-            None => Err(Error::of(format!("the store cannot be reached: {}", messages(&errors)))),
-        }
+        let status = status.ok_or_else(|| Error::of(format!("the store cannot be reached: {}", messages(&errors))))?;
+        let why = match status.code() {
+            Some(0) => return Ok(output),
+            Some(WRONG_PASSWORD) => NO_KEY.to_owned(),
+            Some(NO_REPOSITORY) => "its repository is gone: put it back, or give the tenant another store".to_owned(),
+            Some(LOCKED) => format!("a lock is in the way until 30 minutes after its process has ended: {}", messages(&errors)),
+            _ => format!("restic {verb} ({status}): {}", messages(&errors)),
+        };
+        let usable = (status.code() == Some(INCOMPLETE) && !has_gaps.load(Ordering::Relaxed)).then_some(output);
+        Err(Error { code: status.code(), usable, why })
     }
 
     /// Like [`Self::run`], for a command that takes a lock. `unlock` removes only locks that their processes have stopped renewing.
@@ -205,6 +215,11 @@ async fn collect(pipe: Option<impl AsyncRead + Unpin>, into: &mut Vec<u8>, max_b
             into.extend(line.iter().chain(b"\n"));
         }
     }
+}
+
+fn is_harmless(line: &[u8]) -> bool {
+    let json: serde_json::Value = serde_json::from_slice(line).unwrap_or_default();
+    json["code"] == INCOMPLETE || json["error"]["message"].as_str().is_some_and(|it| HARMLESS.iter().any(|end| it.ends_with(end)))
 }
 
 /// restic prints some errors as JSON, and others as text.

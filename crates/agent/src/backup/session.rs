@@ -59,8 +59,12 @@ impl Session {
             self.run::<Value>(None, Job::List { may_create: true }).await?;
         }
         point.consistency = self.data.hold(point.consistency).await?;
+        let is_in_use = matches!(point.consistency, Consistency::Live | Consistency::Hook);
         for volume in contents.volumes.keys() {
-            files.insert(volume.clone(), self.run(Some(volume), Job::Save { volume: volume.clone(), tag: backup_tag(point) }).await?);
+            files.insert(
+                volume.clone(),
+                self.run(Some(volume), Job::Save { volume: volume.clone(), tag: backup_tag(point), is_in_use }).await?,
+            );
         }
         self.data.release().await?;
         // restic does not write a block again that the store has, even a damaged one.
