@@ -208,6 +208,7 @@ pub(crate) fn wire_status(record: &Backups, locked_out: &[PublicKey]) -> v1::Bac
         }),
         verified: record.extras.verified.clone().map(wire_verification),
         erasure: record.extras.erasure.clone().map(wire_erasure),
+        lost_in: Vec::new(),
         earlier: record.extras.earlier.clone(),
         origin: record.extras.origin.map(|origin| if let Origin::CloneOf(id) = origin { id.to_string() } else { String::new() }),
         locked_out: locked_out.iter().map(|key| key.0.to_vec().into()).collect(),

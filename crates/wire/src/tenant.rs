@@ -183,7 +183,10 @@ pub fn wire_in(state: &State, tenant: &Tenant) -> v1::Tenant {
         let lost = roadstead_core::rules::migration::detached_loss(state, tenant).map(warning);
         status.trouble = stopped.or(lost).or_else(|| duplicate_warning(state, tenant).as_ref().map(wire_trouble));
     }
-    status.backup = state.backups_of(tenant.id).map(|record| backup::wire_status(record, &locked_out(state, tenant)));
+    status.backup = state.backups_of(tenant.id).map(|record| v1::BackupStatus {
+        lost_in: state.may_have_orphan_of(tenant.id).map(|cluster| cluster.spec.name.to_string()).collect(),
+        ..backup::wire_status(record, &locked_out(state, tenant))
+    });
     if status.trouble.is_none() {
         status.trouble =
             backup_trouble(state, tenant).as_ref().map(wire_trouble).filter(|it| should_run || it.kind() == v1::trouble::Kind::Warning);

@@ -11,7 +11,7 @@ use roadstead_documents::quantity::{Span, duration_from_wire};
 use roadstead_documents::tenant::{ClassRef, timestamp_from_wire};
 use roadstead_wire::cluster::orphan_warning;
 
-use super::backup::erase::{erase, kept_backups};
+use super::backup::erase::{erase, kept_backups, warn_of_orphans};
 use super::deletions::{read_unless_gone, until_released};
 use super::kinds::{Word, connect_for_tenants, named};
 use super::settling::until_settled_as_is;
@@ -92,6 +92,7 @@ impl Delete {
                     spec.namespace
                 );
             }
+            before.iter().for_each(warn_of_orphans);
             let is_protected = before.as_ref().and_then(|tenant| tenant.spec.as_ref()).is_some_and(|spec| spec.deletion_protection);
             if self.erase && kind == Kind::Tenant {
                 let waiting = waiting.unwrap_or_else(|| Waiting::within(self.connection.timeout));

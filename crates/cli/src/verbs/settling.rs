@@ -21,7 +21,7 @@ pub(super) const POLL: Duration = Duration::from_millis(250);
 /// Maximum number of tenants in the message of a time-out.
 const MAX_NAMED: usize = 5;
 /// To check more tenants than this, the client lists all tenants instead of reading each tenant.
-const MANY: usize = 20;
+pub(super) const MANY: usize = 20;
 /// Pause between two rounds of requests to agents. For each answer, an agent sends a few requests to the API server of its cluster.
 const ASK_EVERY: Duration = Duration::from_secs(1);
 /// Number of concurrent requests to agents. An agent answers at most this number of requests at a time.

@@ -66,7 +66,7 @@ fn notes_on_backups(state: &State, plan: &Plan) -> Vec<String> {
         let (count, minutes) = (points.len(), minutes_since(point));
         format!("{HAVE_BACKUPS}: {count}; the oldest, of {name}, is {minutes} min old")
     });
-    let live = points.iter().filter(|(point, _)| point.consistency == Consistency::Live).count();
+    let live = points.iter().filter(|(point, _)| point.consistency == Consistency::Live && point.bytes > 0).count();
     let live = (live > 0)
         .then(|| format!("backups of files that may have changed while they were read: {live}; check their databases afterwards"));
     let moving = points.iter().find(|(_, name)| state.tenant(name.as_str()).is_some_and(|it| state.migration_of(it.id).is_some()));

@@ -5,7 +5,7 @@ use roadstead_client::{Client, request_id, send};
 
 use super::{READ_EVERY, status_of};
 use crate::failure::{Exit, Failure};
-use crate::output::out;
+use crate::output::{out, print_note};
 use crate::verbs::waiting::Waiting;
 
 /// Returns a failure for the earlier repositories that stay readable, if there are any. They do not prevent the purge.
@@ -29,14 +29,21 @@ pub(in crate::verbs) async fn erase(
         Exit::NotFound => failure.hint(format!("if it was purged, delete the folders {name}.* in its store")),
         _ => failure,
     })?;
+    if status_of(&client.tenant(name, false).await?).origin.is_some() {
+        return Err(Failure::failed(format!("tenant/{name} has no backups of its own yet")).hint("purge it without --erase"));
+    }
     send!(client, &what, backup, erase_backups, v1::EraseBackupsRequest { request_id: request_id(), tenant: name.to_owned(), dry_run })?;
     let next = "the tenant is not deleted: run this command again";
     loop {
         let status = status_of(&client.tenant(name, false).await?);
         if dry_run || status.repository.is_empty() {
             out(&format!("tenant/{name}: backups erased{}\n", if dry_run { " (dry run)" } else { "" }));
+            // The purge may wait for a long time, and the service forgets this list with the tenant.
+            status.earlier.iter().for_each(|location| print_note!("warning: {location} is not erased"));
             let left = Failure::failed(format!("earlier backups of tenant/{name} may still be readable: {}", status.earlier.join(", ")));
-            return Ok((!status.earlier.is_empty()).then(|| left.hint("no cluster has their passwords: delete these folders")));
+            let hint =
+                format!("delete these folders, and check all others named {name}.*: the service knows none from before an earlier purge");
+            return Ok((!status.earlier.is_empty()).then(|| left.hint(hint)));
         }
         if let Some(why) = status.erasure.map_or_else(|| Some("a request for a backup has ended the erasure".to_owned()), |it| it.error) {
             return Err(Failure::failed(format!("cannot {what}: {why}")).hint(next));
@@ -49,4 +56,13 @@ pub(in crate::verbs) async fn erase(
 pub(in crate::verbs) fn kept_backups(tenant: &v1::Tenant) -> Option<String> {
     let v1::BackupStatus { store, repository, newest, .. } = status_of(tenant);
     newest.map(|_| format!("its backups stay in store/{store}, for `roadstead restore {repository} --recovery-key FILE`"))
+}
+
+pub(in crate::verbs) fn warn_of_orphans(tenant: &v1::Tenant) {
+    for cluster in status_of(tenant).lost_in {
+        print_note!(
+            "warning: cluster/{cluster} may have volumes of tenant/{} from before a failover: delete that orphan by hand",
+            tenant.name
+        );
+    }
 }

@@ -14,7 +14,7 @@ use super::{READ_EVERY, status_of};
 use crate::failure::{BatchResult, Failure};
 use crate::output::backups::phrase;
 use crate::output::{print_note, status};
-use crate::verbs::settling::read_tenants;
+use crate::verbs::settling::{MANY, read_tenants};
 use crate::verbs::waiting::Waiting;
 
 pub(in crate::verbs) struct Recovery {
@@ -99,7 +99,9 @@ impl Recovery {
                 print_note!("{state}");
                 printed = state;
             }
-            tokio::time::sleep(READ_EVERY).await;
+            // Reading many tenants is expensive, and urgent only while the plan gives them places that need passwords.
+            let factor = if has_ended && self.open.len() > MANY { 4 } else { 1 };
+            tokio::time::sleep(READ_EVERY * factor).await;
         }
     }
 }
