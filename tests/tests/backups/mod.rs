@@ -1,10 +1,11 @@
 //! PostgreSQL, with its data and its WAL on two volumes, is backed up from snapshots while pgbench writes. Then its cluster is lost.
 //!
-//! In reading order: [`fleet`] (clusters and store), [`bank`] (load and checks), [`repository`] (plain restic).
+//! In reading order: [`fleet`] (clusters and store), [`bank`] (load and checks), [`repository`] (plain restic), [`adopted`] (a second tenant).
 
 mod fleet;
 mod bank;
 mod repository;
+mod adopted;
 
 use std::process::Command;
 
@@ -25,10 +26,10 @@ async fn every_backup_of_a_busy_database_is_intact_and_the_last_one_survives_the
     let repository = place(&fleet).await.with_context(|| source.state())?;
     let acknowledged = back_up_under_load(&fleet, &source).with_context(|| source.state())?;
 
-    let tags = repository.requested()?;
+    let tags = repository.tags("Requested")?;
     ensure!(tags.len() == BACKUPS, "the repository has the requested backups {tags:?}");
     for (tag, writes) in tags.iter().zip(&acknowledged) {
-        bank::check_files(repository.fetch(tag)?.path(), writes).await.with_context(|| format!("in {tag}"))?;
+        bank::check_files(repository.fetch(tag, &["data", "wal"])?.path(), writes).await.with_context(|| format!("in {tag}"))?;
     }
     try_clone_and_erase(&fleet, &source, &target, &acknowledged[BACKUPS - 1]).with_context(|| source.state() + &target.state())?;
     until("only the tenant's own claims remain", || async {
@@ -48,6 +49,10 @@ async fn place(fleet: &Fleet) -> Result<Repository> {
     fleet.run("cordon target")?;
     fleet.run("place acme --owner acme --class bank@1.0.0 --wait")?;
     fleet.run("uncordon target")?;
+    until_backed_up(fleet).await
+}
+
+async fn until_backed_up(fleet: &Fleet) -> Result<Repository> {
     let name = until("the tenant has its first backup", || async {
         let status = fleet.json("get tenant acme")?["status"]["backup"].take();
         ensure!(status["newest"].is_object(), "{status}");

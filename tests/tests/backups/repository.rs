@@ -22,18 +22,18 @@ impl Repository {
         restic
     }
 
-    /// The tag of each requested backup, oldest first.
-    pub(super) fn requested(&self) -> Result<Vec<String>> {
-        let listed = output(self.restic().args(["snapshots", "--json", "--host", "tenant.json", "--tag", "cause=Requested"]))?;
+    /// The tag of each backup with this cause, oldest first.
+    pub(super) fn tags(&self, cause: &str) -> Result<Vec<String>> {
+        let listed = output(self.restic().args(["snapshots", "--json", "--host", "tenant.json", "--tag", &format!("cause={cause}")]))?;
         let snapshots: Vec<Value> = serde_json::from_str(&listed)?;
         let tags = snapshots.iter().filter_map(|snapshot| snapshot["tags"].as_array()).flatten().filter_map(Value::as_str);
         Ok(tags.filter(|tag| tag.starts_with("backup=")).map(str::to_owned).collect())
     }
 
-    /// Returns a folder with the volumes `data` and `wal` of a backup.
-    pub(super) fn fetch(&self, tag: &str) -> Result<TempDir> {
+    /// Returns a folder with these volumes of a backup.
+    pub(super) fn fetch(&self, tag: &str, volumes: &[&str]) -> Result<TempDir> {
         let folder = tempfile::tempdir()?;
-        for volume in ["data", "wal"] {
+        for volume in volumes {
             output(self.restic().args(["restore", "latest", "--host", volume, "--tag", tag, "--target"]).arg(folder.path().join(volume)))?;
         }
         Ok(folder)

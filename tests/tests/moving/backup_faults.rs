@@ -157,6 +157,19 @@ async fn fails_until_repaired(fleet: &Fleet, saved: &[u8], cause: &str, repair: 
 }
 
 #[tokio::test]
+async fn an_unreadable_file_fails_a_backup_but_a_vanished_file_does_not() -> Result<()> {
+    let fleet = Fleet::start(1).await?;
+    begin_backups(&fleet).await?;
+    let error = |why: &str| format!("{}\n", json!({"message_type": "error", "error": {"message": format!("lstat session: {why}")}}));
+    let vanished = error("no such file or directory").repeat(100);
+    for (errors, succeeds) in [(vanished.clone() + &error("input/output error"), false), (vanished, true)] {
+        fs::write(fleet.path("fail-backup"), errors)?;
+        assert_eq!(fleet.run(&BACK_UP).is_ok(), succeeds);
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_full_store_fails_backups_until_it_has_room() -> Result<()> {
     if let Err(why) = SmallDisk::possible()? {
         return not_run("a backup into a full store", &why);
@@ -251,6 +264,11 @@ async fn a_cluster_that_returns_stops_the_tenant_and_keeps_its_volume_until_the_
         .await?;
     has_noise(&fleet, SOURCE, &later)?;
     has_noise(&fleet, TARGET, &saved)?;
+
+    until("a purge would warn of the orphan", async || {
+        says(&fleet.run(&["delete", "tenant", "acme", "--purge", "--dry-run"])?, &["from before a failover"])
+    })
+    .await?;
 
     fleet.run(&["uncordon", SOURCE])?;
     fail_over(&fleet, TARGET, SOURCE).await?;

@@ -68,6 +68,7 @@ async fn a_backup_brings_files_and_secrets_back_after_a_mistake_and_after_the_lo
     until("the schedule has begun", async || says(&world.run(&["get", "backups", "anvils"])?, &["Live", "Scheduled"])).await?;
     fs::write(orders(&world)?, SAVED)?;
     world.watch(&["backup", "anvils", "--watch"])?;
+    let saved_at = world.get("tenant", "anvils")?["status"]["backup"]["newest"]["time"].take();
     fs::write(orders(&world)?, LATER)?;
     fs::write(orders(&world)?.with_extension("new"), "")?;
     let repository = fs::read_dir(world.path("fleet/backups"))?.next().context("no repository")??.path();
@@ -82,7 +83,9 @@ async fn a_backup_brings_files_and_secrets_back_after_a_mistake_and_after_the_lo
     assert_eq!(read_with_restic(&world, &repository, &key)?, SAVED);
     says(&world.watch(&["backup", "verify", "anvils"])?, &["is intact"])?;
 
-    world.watch(&RESTORE)?;
+    let added = add_volume(&world).await?;
+    world.watch(&[&RESTORE[..], &["--at", saved_at.as_str().context("no time")?]].concat())?;
+    assert!(!added.exists(), "a volume that the backup lacks has kept later data");
     assert_eq!(fs::read_to_string(orders(&world)?)?, SAVED);
     assert!(!orders(&world)?.with_extension("new").exists());
     says(&world.run(&["get", "backups", "anvils"])?, &["Stopped", "Replaced"])?;
@@ -106,6 +109,15 @@ async fn a_backup_brings_files_and_secrets_back_after_a_mistake_and_after_the_lo
     says(&refusal(&world, &["backup", "anvils", "--watch"])?, &["its repository is gone"])?;
     fs::rename(world.path("elsewhere"), &repository)?;
     change_the_store(&world)
+}
+
+/// Gives the tenant a class version with another volume, and returns a new file in that volume.
+async fn add_volume(world: &World) -> Result<PathBuf> {
+    world.apply(&include_str!("backups.yaml").replace("1.0.0", "2.0.0").replace("volumes: [", "volumes: [{name: more, size: 1Gi}, "))?;
+    world.apply(&world.get("tenant", "anvils")?.to_string().replace("1.0.0", "2.0.0"))?;
+    let file = world.volume("anvils")?.context("no volume")?.with_file_name("more").join("orders");
+    until("the volume exists", async || Ok(fs::write(&file, LATER)?)).await?;
+    Ok(file)
 }
 
 /// The old backups stay in use until the new store has one.
