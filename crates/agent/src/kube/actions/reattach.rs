@@ -16,7 +16,7 @@ use super::shared_disks::what;
 use super::work::TenantWork;
 use crate::interpreter::Failed;
 use crate::kube::copies::{MOVE_MANAGER, MovingVolume};
-use crate::kube::disks::marks::MarkedDisk;
+use crate::kube::disks::marks::{DISK_LABEL, MarkedDisk};
 use crate::kube::disks::{self, COPY_OF_ANNOTATION, Disk};
 use crate::kube::errors;
 use crate::kube::object::Extra;
@@ -94,7 +94,13 @@ impl TenantWork<'_> {
     pub(super) async fn confirm_disk(&self, name: &str, disk: &Disk) -> Result<(), Failed> {
         let claim = self.read_claim(name).await?.ok_or_else(|| errors::retry(format!("volume {name} does not exist")))?;
         match self.volume_of_claim(&claim).await? {
-            None if self.waits_for(&claim, disk) => self.annotate_claim(name, DISK_ANNOTATION, Some(&json!(disk).to_string())).await,
+            None if self.waits_for(&claim, disk) => {
+                // An orphan leaves its PersistentVolume behind, and group snapshots fail for a disk that has two.
+                let own = ListParams::default().labels(&format!("{DISK_LABEL}={}", self.desired.intent.id));
+                let all = call("PersistentVolumes", self.persistent_volumes().list(&own)).await?;
+                all.iter().filter(|volume| disk.is_named_by(volume)).try_for_each(|volume| check_not_left_over(volume, &claim))?;
+                self.annotate_claim(name, DISK_ANNOTATION, Some(&json!(disk).to_string())).await
+            }
             Some(volume) if disk.is_named_by(&volume) => {
                 check_not_left_over(&volume, &claim)?;
                 let mut sharers = MarkedDisk::of(&volume).seen.sharers;
