@@ -22,6 +22,8 @@ pub enum Job {
     List {
         may_create: bool,
     },
+    /// Writes a lock, and removes it.
+    TryLock,
     /// Backs the volume up, and returns the description of its files.
     Save {
         volume: String,
@@ -84,6 +86,7 @@ impl Job {
                 };
             }
             Self::Save { volume, tag, is_in_use } => return Ok(json!(save(restic, volume, tag, *is_in_use).await?)),
+            Self::TryLock => drop(restic.run_locking(&["snapshots"], &[]).await?),
             Self::Manifest(tag) => {
                 let found = restic.run(&["dump", "--no-lock", "--host", MANIFEST, "--tag", tag, "latest", MANIFEST], &[]).await?;
                 return Ok(serde_json::from_slice(&found)?);

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use roadstead_core::model::backup::{Backups, Cause, Consistency, Keep, Point};
+use roadstead_core::model::backup::{Backups, CANNOT_SAVE, Cause, Consistency, Keep, Point};
 use roadstead_core::model::{Millis, Revision};
 use roadstead_core::reconcile::backup::expired;
 use serde::de::DeserializeOwned;
@@ -95,10 +95,11 @@ impl Session {
         if ids.is_empty() { Ok(()) } else { self.run(None, Job::Forget(ids)).await }
     }
 
-    /// Reads every byte of a backup, which must have all volumes of its class.
+    /// Reads every byte of a backup, which must have all volumes of its class. Then tries a write, so that no tenant stops in vain.
     pub(crate) async fn check(&mut self, point: &Point) -> Result<(), Failed> {
         let files = self.manifest(point).await?.files;
-        self.read(&files).await
+        self.read(&files).await?;
+        self.run(None, Job::TryLock).await.map_err(|why| Failed::Refused(format!("{CANNOT_SAVE}: {why}")))
     }
 
     async fn read(&mut self, volumes: &BTreeMap<String, Files>) -> Result<(), Failed> {

@@ -2,7 +2,7 @@
 //! of any data.
 
 use super::applier::Applier;
-use crate::model::backup::{DID_NOT_STOP, LostPlace, Point, Restore, RestoreStage};
+use crate::model::backup::{CANNOT_SAVE, DID_NOT_STOP, LostPlace, Point, Restore, RestoreStage};
 use crate::model::secret::Resealed;
 use crate::model::{Binding, ClusterId, Epoch, EventKind, FeatureLevel, Phase, Revision, Tenant, TenantFacts, TenantId};
 use crate::rules::backup::{keeps_disks_in, with_version_of};
@@ -66,11 +66,12 @@ impl Applier<'_> {
 
     pub(super) fn end_stage(&mut self, cluster: ClusterId, id: TenantId, stage: RestoreStage, result: Result<Vec<Resealed>, String>) {
         let is_forced = self.state.backups_of(id).is_some_and(|it| it.restoring().is_some_and(|open| Some(open.id) == it.extras.forced));
-        // `Write` would wait for the stop too, and cannot be aborted.
-        let is_stuck =
-            self.state.level() >= FeatureLevel::SURVIVING_DISKS && result.as_ref().is_err_and(|why| why.starts_with(DID_NOT_STOP));
-        match (stage, result) {
-            (RestoreStage::Save, Err(why)) if is_stuck => self.abort_restore(id, &why),
+        let is_known = self.state.level() >= FeatureLevel::SURVIVING_DISKS;
+        let [is_stuck, cannot_save] =
+            [DID_NOT_STOP, CANNOT_SAVE].map(|start| is_known && result.as_ref().is_err_and(|why| why.starts_with(start)));
+        match (stage, if cannot_save && is_forced { Ok(Vec::new()) } else { result }) {
+            // Not even a forced restore passes a failed stop: `Write` would wait for it too, and cannot be aborted.
+            (RestoreStage::Check | RestoreStage::Save, Err(why)) if is_stuck || cannot_save => self.abort_restore(id, &why),
             (RestoreStage::Check, Ok(_)) => self.change_restore(id, |restore| restore.stage = RestoreStage::Save),
             (RestoreStage::Save, Ok(_)) => self.begin_to_write(id),
             (RestoreStage::Save, Err(_)) if is_forced => self.begin_to_write(id),
@@ -123,6 +124,10 @@ impl Applier<'_> {
         self.change_backups(id, |backups| (backups.newest, backups.failure) = (backups.restoring().map(|it| it.point.clone()), None));
         self.change_restore(id, |restore| (restore.stage, restore.error) = (RestoreStage::Done, String::new()));
         self.add_event(id, EventKind::RestoreEnded(Ok(())));
+        // The data now fits the tenant's version, even if a restore of the service has undone a later version.
+        if self.state.level() >= FeatureLevel::SURVIVING_DISKS {
+            self.state.records.class_changes.insert(id, self.revision());
+        }
         self.leave_origin(id);
         self.restart_time_of_member(id);
     }

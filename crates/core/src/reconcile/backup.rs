@@ -72,13 +72,15 @@ pub fn next(
     let verify = due_verification(&backup.record, policy.verify, now).filter(|_| is_claimed && newest.is_some()).map(Work::Verify);
     // A requested backup is repeated until it succeeds, so it must not hold a requested verification up.
     if verify != Some(Work::Verify(Cause::Requested)) && backup.record.requested > newest.map(|point| point.revision).unwrap_or_default() {
-        // A tenant without data fails, which answers the request.
-        return (is_intact || seen.namespace == NamespaceSeen::None && step.actions.is_empty())
+        // A tenant without data, or with that of another version, fails, which answers the request.
+        return (is_claimed && !seen.receiving || seen.namespace == NamespaceSeen::None && step.actions.is_empty())
             .then_some(Work::BackUp(Cause::Requested, consistency));
     }
     let is_due = match newest {
         None => is_settled,
         Some(point) if is_stopped => is_settled && (point.consistency != Consistency::Stopped || point.revision < backup.revision),
+        // A restored service may have forgotten later backups.
+        Some(point) if is_settled && point.revision.incarnation < backup.revision.incarnation => true,
         // The difference also covers a clock that was set back.
         Some(point) => now.0.abs_diff(point.time.0) >= policy.every.0 || is_settled && is_outdated(point, tenant),
     };

@@ -4,17 +4,17 @@ use super::plan_fleet::*;
 use crate::common::backups::*;
 use crate::common::*;
 use roadstead_core::model::backup::RestoreStage::{Aborted, Done, Save, Write};
-use roadstead_core::model::backup::{BackupCommand, Cause, Consistency, FINDS_OWN_VOLUMES, News, Point, Repository};
+use roadstead_core::model::backup::{BackupCommand, CANNOT_SAVE, Cause, Consistency, FINDS_OWN_VOLUMES, News, Point, Repository};
 use roadstead_core::model::migration::{MoveOptions, Stage};
 use roadstead_core::model::plan::{PlanControl, Purpose};
 use roadstead_core::model::{
-    Ask, ClusterInfo, Command, Constraints, MAX_EVENTS_PER_TENANT, Millis, Observation, ObservedPhase, ObservedTenant, Revision,
-    TenantSpec, Timestamp, TroubleKind,
+    Ask, ClusterInfo, Command, Constraints, Incarnation, MAX_EVENTS_PER_TENANT, Millis, Observation, ObservedPhase, ObservedTenant, Report,
+    Revision, TenantSpec, Timestamp, TroubleKind,
 };
 use roadstead_core::reconcile::TenantSeen;
 use roadstead_core::reconcile::backup::{expired, failed_stop};
-use roadstead_core::rules::backup::trouble;
-use roadstead_core::rules::intent::of_superseded;
+use roadstead_core::rules::backup::{intent, trouble};
+use roadstead_core::rules::intent::{for_cluster, of_superseded};
 
 /// In `c0`, the tenant `a` has a backup, and `bare` has none.
 fn saved() -> (Fleet, Point) {
@@ -157,6 +157,15 @@ fn a_forced_restore_passes_a_failed_save_but_no_failed_check() {
 }
 
 #[test]
+fn only_a_forced_restore_stops_a_tenant_whose_store_accepts_no_writes() {
+    let (mut fleet, point) = saved();
+    for (request, next) in [(restore(&point), Aborted), (ask(BackupCommand::ForceRestore(name("a"), point)), Save)] {
+        fleet.must(request);
+        assert_eq!(end_stage(&mut fleet, "a", Some(CANNOT_SAVE)), next);
+    }
+}
+
+#[test]
 fn even_a_forced_restore_is_aborted_if_the_tenant_does_not_stop() {
     for command in [BackupCommand::Restore, BackupCommand::ForceRestore] {
         let (mut fleet, point) = saved();
@@ -228,6 +237,23 @@ fn a_plan_brings_no_tenant_back_to_its_orphan() {
         fleet.must(Ask::Observe(Box::new(Observation { report: report("c0", None, Vec::new()), tenants: Vec::new(), info })));
         assert_eq!(made(&fleet, Purpose::Fill { cluster: name("c0") }).moves.len(), moves);
     }
+}
+
+#[test]
+fn backups_and_restores_outrank_what_a_restored_service_has_forgotten() {
+    let (mut fleet, point) = saved();
+    let (forgotten, home) = (Revision { index: u64::MAX, ..point.revision }, id_of(&fleet, "c0"));
+    fleet.command(Command::Incarnate { incarnation: Incarnation(1) });
+    for cluster in ["c0", "c1", "c2", "c3"] {
+        fleet.must(Ask::Report(Box::new(Report { complete: Some(Incarnation(1)), ..report(cluster, None, Vec::new()) })));
+    }
+    assert!(intent(&fleet.state, &fleet.tenant("a"), home).unwrap().revision > forgotten);
+    fleet.must(restore(&point));
+    for next in [Save, Write, Done] {
+        fleet.report_facts("a", &[("data", 1)], None);
+        assert_eq!(end_stage(&mut fleet, "a", None), next);
+    }
+    assert!(for_cluster(&fleet.state, home).tenants.iter().any(|tenant| tenant.restore.class_set_at > forgotten));
 }
 
 #[test]

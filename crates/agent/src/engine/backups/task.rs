@@ -8,9 +8,9 @@ use roadstead_core::model::backup::{
 };
 use roadstead_core::model::intent::Refill;
 use roadstead_core::model::secret::{Resealed, SecretValues};
-use roadstead_core::model::{MAX_TROUBLE_BYTES, Revision, Shape, TenantId, one_line};
+use roadstead_core::model::{MAX_TROUBLE_BYTES, Name, Revision, Shape, TenantId, one_line};
 use roadstead_core::reconcile::backup::Work;
-use roadstead_core::reconcile::{NamespaceSeen, TenantSeen, VolumeSeen};
+use roadstead_core::reconcile::{NamespaceSeen, TenantSeen, VolumeSeen, undone_class_change};
 use roadstead_seal::repository::open_password;
 use roadstead_seal::{ClusterKey, seal};
 use roadstead_wire::backup::{wall_time, wire_point};
@@ -109,6 +109,9 @@ impl Task {
         let has_data = self.seen.namespace != NamespaceSeen::None;
         match (work, self.backup.record.restoring().map(|restore| restore.point.clone())) {
             (Work::BackUp(..), _) if !has_data => return Err(Failed::Refused("it has no data in its cluster".to_owned())),
+            (Work::BackUp(..), _) if let Some(why) = undone_class_change(&self.tenant.intent, &self.seen) => {
+                return Err(Failed::Refused(why));
+            }
             (Work::BackUp(cause, consistency), _) => self.back_up(&mut session, self.point(cause, consistency)).await?,
             (Work::Restore(_, RestoreStage::Check), Some(point)) => session.check(&point).await?,
             (Work::Restore(_, RestoreStage::Save), _) if has_data => self.save(&mut session).await?,
@@ -126,7 +129,10 @@ impl Task {
     }
 
     fn point(&self, cause: Cause, consistency: Consistency) -> Point {
-        let class = (self.tenant.intent.class.clone(), self.tenant.intent.version.clone());
+        let intent = &self.tenant.intent;
+        let undone = undone_class_change(intent, &self.seen).and_then(|_| self.seen.class_mark.as_ref()?.class.split_once('@'));
+        let undone = undone.and_then(|(class, version)| Some((Name::new(class).ok()?, version.to_owned())));
+        let class = undone.unwrap_or_else(|| (intent.class.clone(), intent.version.clone()));
         Point { shape: Shape::V1, revision: self.backup.revision, time: wall_time(), bytes: 0, consistency, cause, class }
     }
 

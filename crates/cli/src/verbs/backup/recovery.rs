@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use roadstead_api::v1;
 use roadstead_client::Client;
+use roadstead_core::decide::planning::RUNS_ELSEWHERE;
 use roadstead_core::model::Revision;
 use roadstead_wire::values::revision;
 
@@ -33,7 +34,8 @@ impl Recovery {
     /// Checks that the keys open the backups of all tenants of a plan.
     pub(in crate::verbs) async fn of_failover(client: &Client, plan: &str, files: &KeyFiles) -> Result<Self, Failure> {
         let (keys, plan, mut open) = (files.open(client).await?, client.plan(plan).await?, BTreeSet::new());
-        let names = plan.moves.into_iter().map(|it| it.tenant).chain(plan.staying.into_iter().map(|it| it.tenant)).collect();
+        let lost = plan.staying.into_iter().filter(|it| it.why != RUNS_ELSEWHERE);
+        let names = plan.moves.into_iter().map(|it| it.tenant).chain(lost.map(|it| it.tenant)).collect();
         for tenant in read_tenants(client, &names).await?.into_iter().filter_map(|(_, tenant)| tenant) {
             if status_of(&tenant).newest.is_some() && status::deletion(&tenant).is_none() {
                 keys.password(&tenant)?;
@@ -82,9 +84,7 @@ impl Recovery {
                         print_note!("tenant/{name} was restored from {}", phrase(backup));
                         restored.push(name.clone());
                     } else if restore.id.is_none() {
-                        print_note!(
-                            "tenant/{name} was not restored: `roadstead events {name}` shows with which copy of its data it goes on"
-                        );
+                        print_note!("tenant/{name} was not restored: unless it stays behind, it goes on with the volumes of its last move");
                     }
                     self.open.remove(&name);
                 }

@@ -24,7 +24,12 @@ pub(super) fn last_at(all: &[v1::Backup], at: jiff::Timestamp) -> Option<v1::Bac
 pub(super) async fn choose(client: &Client, tenant: &v1::Tenant, at: Option<jiff::Timestamp>) -> Result<v1::Backup, Failure> {
     let (name, status) = (&tenant.name, status_of(tenant));
     let found = match at {
-        None => status.restore.filter(is_open).and_then(|open| open.backup).or(status.newest),
+        None if let Some(open) = status.restore.filter(is_open) => open.backup,
+        // A restored service may lack the newest backup. After replaced data, only the service knows with which backup the tenant went on.
+        None => {
+            let last = backups_of(client, name).await.unwrap_or_default().pop().filter(|it| it.cause() != v1::BackupCause::Replaced);
+            status.newest.into_iter().chain(last).max_by_key(began)
+        }
         Some(at) => last_at(&backups_of(client, name).await?, at),
     };
     found.ok_or_else(|| {
@@ -47,7 +52,7 @@ pub(super) fn check(name: &str, restore: &v1::Restore) -> Result<(), Failure> {
     let next = if is_open(restore) {
         "the tenant stays stopped, and its agent tries again: remove the cause, or restore another backup"
     } else if restore.error.starts_with("the backup of its present data") {
-        "its data is unchanged; --i-know overwrites that data without a copy"
+        "its data is unchanged: remove the cause and try again; --i-know overwrites that data without a copy"
     } else {
         "its data is unchanged"
     };

@@ -265,14 +265,14 @@ fn add_casualties(state: &State, plan: &mut Plan, lost: ClusterId, casualties: &
                 let start = starts_with_copy(state, &tenant, other);
                 let broken = broken_beside_copy(state, &tenant, other).map(|why| format!(", and is misplaced there: {why}"));
                 let lacking = volumes_without_copy(state, &tenant, other).map(|lacks| format!(", which lacks {lacks}"));
-                let disks = match keeps_disks_in(state, &tenant) {
-                    Some(_) => Some(": the same disks, which need no backup; detach them from the lost machines".to_owned()),
-                    None => volume_plan(state, tenant.id)
-                        .shares_disks()
-                        .then(|| ", once its disks are detached from the lost machines".to_owned()),
+                let hint = match keeps_disks_in(state, &tenant) {
+                    Some(_) => ": the same disks, which need no backup; detach them from the lost machines",
+                    None if volume_plan(state, tenant.id).shares_disks() => ", once its disks are detached from the lost machines",
+                    None if has_backup => "; with --restore, a newer or safer backup replaces that copy",
+                    None => "",
                 };
                 let room = MAX_TEXT_BYTES.saturating_sub(start.len());
-                start + &one_line(&String::from_iter(lacking.into_iter().chain(broken).chain(disks)), room)
+                start + &one_line(&String::from_iter(lacking.into_iter().chain(broken).chain([hint.to_owned()])), room)
             }
             (Phase::Releasing { .. } | Phase::Retained { .. } | Phase::Purging { .. }, _) => {
                 "it is deleted; its volumes are only there".to_owned()

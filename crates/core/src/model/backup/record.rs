@@ -11,6 +11,8 @@ pub const FINDS_OWN_VOLUMES: &str =
     "its cluster still has its earlier volumes: `roadstead restore --abort` keeps them, and a later restore saves them first";
 /// The start of the error with which an agent ends [`RestoreStage::Save`] before it has read anything.
 pub const DID_NOT_STOP: &str = "the tenant did not stop";
+/// The start of the error with which an agent ends [`RestoreStage::Check`] if the backup is intact, but the store accepts no writes.
+pub const CANNOT_SAVE: &str = "the backup of its present data would fail";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Backups {

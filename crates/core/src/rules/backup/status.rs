@@ -26,7 +26,9 @@ pub fn intent(state: &State, tenant: &Tenant, cluster: ClusterId) -> Option<Back
 
 fn revision(state: &State, tenant: &Tenant, record: &Backups) -> Revision {
     let secrets = state.secrets_of(tenant.id).into_iter().flat_map(|secrets| secrets.given.values()).map(|secret| secret.version);
-    secrets.fold(tenant.changed.max(record.requested), Ord::max)
+    // New backups must outrank those whose revisions a restore of the service has forgotten.
+    let restored = Revision { incarnation: state.incarnation(), index: 0 };
+    secrets.fold(tenant.changed.max(record.requested).max(restored), Ord::max)
 }
 
 /// Why no backup of a tenant is made at present.

@@ -1,20 +1,22 @@
 //! The loss of a cluster whose tenant has a backup, and disks that another cluster names too.
 
+use roadstead_core::model::backup::BackupPolicy;
 use roadstead_core::model::migration::Stage;
 use roadstead_core::model::plan::{PlanControl, Purpose};
-use roadstead_core::model::{Ask, Command, TenantSpec};
+use roadstead_core::model::{Ask, Command, Millis, TenantSpec};
 
 use super::super::plan_fleet::{act, control, home_of, id_of, made, store};
 use super::world::World;
-use crate::common::backups::{add_tenant, back_up, begin_repository};
+use crate::common::backups::{KEEP, back_up, begin_repository, put_store};
 use crate::common::{name, spec};
 
 #[test]
 fn a_failover_restores_over_shared_disks_only_if_the_tenant_has_changed() {
     for (stage, has_changed) in [(Stage::Quiesce, false), (Stage::Soak, false), (Stage::Soak, true)] {
-        let (mut world, saved) = (World::new(), TenantSpec { version: "saved".to_owned(), ..spec("a") });
+        let policy = BackupPolicy { verify: None, store: name("vault"), every: Millis::from_secs(60), keep: KEEP };
+        let (mut world, saved) = (World::new(), TenantSpec { backup: Some(Box::new(policy)), ..spec("a") });
         let update = |spec| Ask::UpdateTenant { spec: Box::new(spec), expected: None };
-        add_tenant(&mut world.fleet, "other", "c2");
+        world.fleet.must(put_store(1));
         world.fleet.must(update(saved.clone()));
         world.move_to(1);
         world.run_until(stage);
