@@ -241,6 +241,25 @@ async fn fail_over(fleet: &Fleet, lost: &str, survivor: &str) -> Result<()> {
 }
 
 #[tokio::test]
+async fn outdated_data_does_not_become_the_newest_backup_after_the_service_has_forgotten_a_failover() -> Result<()> {
+    let fleet = Fleet::start(1).await?;
+    begin_backups(&fleet).await?;
+    let file = fleet.path("service").display().to_string();
+    fleet.run(&["admin", "backup", "-o", &file])?;
+    fail_over(&fleet, SOURCE, TARGET).await?;
+    fs::write(fleet.volume(TARGET)?.join("noise"), "latest")?;
+    fleet.run(&BACK_UP)?;
+    fleet.cut_off(TARGET)?;
+    fleet.run(&["admin", "restore", &file, "--i-know"])?;
+    fleet.reconnect(SOURCE)?;
+    fleet.run(&["admin", "waive-fence", TARGET, "--i-know"])?;
+    until("the tenant has a warning", async || says(&tenant(&fleet)?.to_string(), &["its data is outdated"])).await?;
+    fleet.run(&["restore", "acme", "--accept-loss"])?;
+    until_status(&fleet, "/restore/stage", "Done").await?;
+    has_noise(&fleet, SOURCE, b"latest")
+}
+
+#[tokio::test]
 async fn a_cluster_that_returns_stops_the_tenant_and_keeps_its_volume_until_the_next_failover_saves_it() -> Result<()> {
     let fleet = Fleet::start(1).await?;
     let (saved, writer) = (begin_backups(&fleet).await?, fleet.runs_in(SOURCE).await?);

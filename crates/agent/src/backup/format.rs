@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::ByteString;
 use roadstead_core::model::backup::{Cause, Consistency, Point};
-use roadstead_core::model::{Incarnation, Name, Revision, Shape, Timestamp};
+use roadstead_core::model::{Epoch, Incarnation, Name, Revision, Shape, Timestamp};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -33,6 +33,9 @@ pub(crate) struct Declared {
     /// The API's messages `Tenant` and `Class`, encoded.
     pub(crate) tenant: ByteString,
     pub(crate) class: ByteString,
+    /// The epoch of the place whose data the backup has.
+    #[serde(default)]
+    pub(crate) epoch: Epoch,
     /// The version and the values of each given secret.
     pub(crate) given: BTreeMap<String, (Revision, BTreeMap<String, ByteString>)>,
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use roadstead_core::model::backup::{Backups, CANNOT_SAVE, Cause, Consistency, Keep, Point};
-use roadstead_core::model::{Millis, Revision};
+use roadstead_core::model::{Epoch, Millis, Revision};
 use roadstead_core::reconcile::backup::expired;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -81,6 +81,14 @@ impl Session {
     pub(crate) async fn newest(&mut self) -> Result<Option<Point>, Failed> {
         let all: Vec<Snapshot> = self.run(None, Job::List { may_create: false }).await?;
         Ok(all.iter().filter_map(Snapshot::point).filter(|point| point.cause != Cause::Replaced).max())
+    }
+
+    /// Fails if the newest backup is from a later place of the tenant. A backup of the outdated data would hide it.
+    pub(crate) async fn check_not_outdated(&mut self, own: Epoch) -> Result<(), Failed> {
+        let Some(newest) = self.newest().await? else { return Ok(()) };
+        let why = "its data is outdated, because its newest backup is from a later place: `roadstead restore` brings that backup, and \
+                   `roadstead backup` keeps the present data";
+        if self.manifest(&newest).await?.declared.epoch > own { Err(Failed::Refused(why.to_owned())) } else { Ok(()) }
     }
 
     /// Deletes what has expired now that `newest` exists.

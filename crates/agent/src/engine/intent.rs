@@ -120,6 +120,7 @@ impl ReceivedIntent {
                 v1::Tenant { name: intent.name.to_string(), uid: intent.id.to_string(), spec, ..Default::default() }.encode_to_vec(),
             ),
             class: ByteString(self.encoded_classes.get(&(intent.class.clone(), intent.version.clone())).cloned().unwrap_or_default()),
+            epoch: intent.epoch,
             given: given.collect(),
         }
     }

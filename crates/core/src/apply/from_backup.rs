@@ -14,12 +14,23 @@ impl Applier<'_> {
     pub(super) fn request_restore(&mut self, tenant: &Tenant, point: &Point) {
         let id = tenant.id;
         match self.state.restore_of(id) {
+            // Without its error, the next failure is news again, which a forced restore passes.
+            Some(open) if self.saves_after_failover(id) => {
+                let wants_newest = open.wants_newest && open.point == *point;
+                self.change_restore(id, |open| (open.point, open.wants_newest, open.error) = (point.clone(), wants_newest, String::new()));
+            }
             Some(open) if open.point == *point => {}
             // The volumes have only a part of the other backup.
             Some(open) if open.stage == RestoreStage::Write => self.write_instead(id, point),
             Some(_) | None if tenant.phase.binding().is_none() => self.begin_restore(id, point.clone(), RestoreStage::Write),
             Some(_) | None => self.begin_restore(id, point.clone(), RestoreStage::Check),
         }
+    }
+
+    /// Whether a failover has begun this `Save`, in the entry that pinned the backups. An abort would start the tenant with an outdated copy.
+    fn saves_after_failover(&self, id: TenantId) -> bool {
+        let record = self.state.backups_of(id).filter(|_| self.state.level() >= FeatureLevel::SURVIVING_DISKS);
+        record.is_some_and(|it| it.restoring().is_some_and(|open| (open.id, open.stage) == (it.pinned_below, RestoreStage::Save)))
     }
 
     pub(super) fn write_instead(&mut self, id: TenantId, point: &Point) {
@@ -70,6 +81,9 @@ impl Applier<'_> {
         let [is_stuck, cannot_save] =
             [DID_NOT_STOP, CANNOT_SAVE].map(|start| is_known && result.as_ref().is_err_and(|why| why.starts_with(start)));
         match (stage, if cannot_save && is_forced { Ok(Vec::new()) } else { result }) {
+            (RestoreStage::Save, Err(why)) if self.saves_after_failover(id) && (is_stuck || !is_forced) => {
+                self.change_restore(id, |restore| restore.error = why);
+            }
             // Not even a forced restore passes a failed stop: `Write` would wait for it too, and cannot be aborted.
             (RestoreStage::Check | RestoreStage::Save, Err(why)) if is_stuck || cannot_save => self.abort_restore(id, &why),
             (RestoreStage::Check, Ok(_)) => self.change_restore(id, |restore| restore.stage = RestoreStage::Save),
@@ -89,11 +103,15 @@ impl Applier<'_> {
     /// Agents write to no volumes with which a tenant has run in the same epoch, so the tenant gets a new one.
     fn begin_to_write(&mut self, id: TenantId) {
         let Some(tenant @ Tenant { phase: Phase::Bound { binding, .. }, .. }) = self.state.tenant_by_id(id) else { return };
-        if let Some(Err(refusal)) = self.state.restore_of(id).map(|restore| with_version_of(self.state, &tenant, &restore.point)) {
+        if let Some(Err(refusal)) = self.state.restore_of(id).map(|restore| with_version_of(self.state, &tenant, &restore.point))
+            && !self.saves_after_failover(id)
+        {
             return self.abort_restore(id, &refusal.problem());
         }
         self.state.set_facts(id, TenantFacts::default());
-        self.change_restore(id, |restore| (restore.stage, restore.saved_in) = (RestoreStage::Write, Some(binding.cluster)));
+        self.change_restore(id, |restore| {
+            (restore.stage, restore.saved_in, restore.error) = (RestoreStage::Write, Some(binding.cluster), String::new())
+        });
         let phase = Phase::Bound { binding: Binding { epoch: self.revision(), ..binding }, running: false };
         self.keep_tenant(Tenant { phase, ..tenant }, None);
         self.return_to_version(id);

@@ -185,8 +185,8 @@ impl FeatureLevel {
     /// a restore of the service.
     pub const LOST_CLUSTERS: Self = Self(21);
 
-    /// A failover restores nothing over shared disks with the tenant's latest data. A forced restore ends if its tenant does not stop. A
-    /// finished restore counts as a change of the class version.
+    /// A failover restores nothing over shared disks with the tenant's latest data, and repeats a failed `Save`. A forced restore ends if its
+    /// tenant does not stop. A restore is refused beside an orphan with the tenant's name, and counts as a change of the class version.
     pub const SURVIVING_DISKS: Self = Self(22);
 }
 

@@ -6,10 +6,11 @@ use crate::common::*;
 use roadstead_core::model::backup::RestoreStage::{Aborted, Done, Save, Write};
 use roadstead_core::model::backup::{BackupCommand, CANNOT_SAVE, Cause, Consistency, FINDS_OWN_VOLUMES, News, Point, Repository};
 use roadstead_core::model::migration::{MoveOptions, Stage};
+use roadstead_core::model::orphans::OrphansReport;
 use roadstead_core::model::plan::{PlanControl, Purpose};
 use roadstead_core::model::{
     Ask, ClusterInfo, Command, Constraints, Incarnation, MAX_EVENTS_PER_TENANT, Millis, Observation, ObservedPhase, ObservedTenant, Report,
-    Revision, TenantSpec, Timestamp, TroubleKind,
+    Revision, TenantId, TenantSpec, Timestamp, TroubleKind,
 };
 use roadstead_core::reconcile::TenantSeen;
 use roadstead_core::reconcile::backup::{expired, failed_stop};
@@ -32,6 +33,13 @@ fn fail_over_with(fleet: &mut Fleet, approval: PlanControl) {
     fleet.must(store(made(fleet, Purpose::Failover { cluster: name("c0") })));
     fleet.must(control("p", approval));
     act(fleet);
+}
+
+fn restore_service(fleet: &mut Fleet) {
+    fleet.command(Command::Incarnate { incarnation: Incarnation(1) });
+    for cluster in ["c0", "c1", "c2", "c3"] {
+        fleet.must(Ask::Report(Box::new(Report { complete: Some(Incarnation(1)), ..report(cluster, None, Vec::new()) })));
+    }
 }
 
 fn restore(point: &Point) -> Ask {
@@ -157,6 +165,15 @@ fn a_forced_restore_passes_a_failed_save_but_no_failed_check() {
 }
 
 #[test]
+fn a_restore_is_refused_beside_a_later_tenant_with_the_same_name() {
+    let (mut fleet, point) = saved();
+    restore_service(&mut fleet);
+    let namespaces = vec![format!("a-{}", TenantId(99))];
+    fleet.must(Ask::ReportOrphans(Box::new(OrphansReport::V1 { cluster: name("c0"), uid: "uid-c0".to_owned(), namespaces })));
+    assert!(fleet.refused(restore(&point)).to_string().contains("the orphan a-"));
+}
+
+#[test]
 fn only_a_forced_restore_stops_a_tenant_whose_store_accepts_no_writes() {
     let (mut fleet, point) = saved();
     for (request, next) in [(restore(&point), Aborted), (ask(BackupCommand::ForceRestore(name("a"), point)), Save)] {
@@ -243,10 +260,7 @@ fn a_plan_brings_no_tenant_back_to_its_orphan() {
 fn backups_and_restores_outrank_what_a_restored_service_has_forgotten() {
     let (mut fleet, point) = saved();
     let (forgotten, home) = (Revision { index: u64::MAX, ..point.revision }, id_of(&fleet, "c0"));
-    fleet.command(Command::Incarnate { incarnation: Incarnation(1) });
-    for cluster in ["c0", "c1", "c2", "c3"] {
-        fleet.must(Ask::Report(Box::new(Report { complete: Some(Incarnation(1)), ..report(cluster, None, Vec::new()) })));
-    }
+    restore_service(&mut fleet);
     assert!(intent(&fleet.state, &fleet.tenant("a"), home).unwrap().revision > forgotten);
     fleet.must(restore(&point));
     for next in [Save, Write, Done] {
@@ -295,4 +309,18 @@ fn a_failover_prefers_even_a_backup_from_an_earlier_epoch_to_the_live_copy_of_a_
     act(&mut fleet);
     let restore = restore_of(&fleet, "a");
     assert_eq!((restore.point, restore.stage), (point, Save));
+}
+
+#[test]
+fn a_failover_that_cannot_save_an_old_copy_does_not_start_it() {
+    let mut fleet = fleet_with(&[]);
+    let first = add_tenant(&mut fleet, "a", "c1");
+    fleet.must(Ask::MoveTenant { name: name("a"), to: Some(name("c0")), options: MoveOptions::default() });
+    carry(&mut fleet, "a", Stage::Soak);
+    back_up(&mut fleet, "a");
+    fail_over(&mut fleet);
+    assert_eq!(end_stage(&mut fleet, "a", Some("the store is down")), Save);
+    fleet.must(ask(BackupCommand::ForceRestore(name("a"), first.clone())));
+    assert_eq!(end_stage(&mut fleet, "a", Some("the store is down")), Write);
+    assert_eq!(restore_of(&fleet, "a").point, first);
 }

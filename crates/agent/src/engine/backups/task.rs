@@ -145,6 +145,11 @@ impl Task {
     }
 
     async fn back_up(&mut self, session: &mut Session, mut point: Point) -> Result<(), Failed> {
+        // A restored service may have forgotten a failover.
+        let is_first = self.backup.record.newest.as_ref().is_some_and(|last| last.revision.incarnation < point.revision.incarnation);
+        if is_first && point.cause == Cause::Scheduled {
+            session.check_not_outdated(self.tenant.intent.epoch).await?;
+        }
         let left_out = session.back_up(&mut point, self.declared.clone(), &self.backup.record).await?;
         self.announce(&point);
         let recorded = self.later.wait_for(|later| later.record.newest.as_ref() == Some(&point));

@@ -4,11 +4,12 @@ use super::check_new_tenant;
 use super::status::{ERASED, LOCKED, is_locked, locked_out, why_paused};
 use crate::model::backup::{BackupCommand, FINDS_OWN_VOLUMES, News, Point, RestoreStage, StoreSpec};
 use crate::model::{
-    ClusterId, Epoch, Kind, Name, Phase, Rejection, Revision, Tenant, TenantId, TenantSpec, VolumeSpec, expect, in_use, invalid, not_found,
-    place_in,
+    ClusterId, Epoch, FeatureLevel, Kind, Name, Phase, Rejection, Revision, Tenant, TenantId, TenantSpec, VolumeSpec, expect, in_use,
+    invalid, not_found, place_in,
 };
 use crate::rules::backup_policy::check_residency;
 use crate::rules::migration::check_stop;
+use crate::rules::orphans::orphan_named;
 use crate::rules::tenant::check_sizes_in;
 use crate::rules::{
     check_backups_supported, check_fence, check_not_restoring, check_recovery_supported, find_tenant, reporting_cluster, resolve,
@@ -109,6 +110,13 @@ fn check_restore(state: &State, tenant: &Tenant, point: &Point) -> Result<(), Re
     if state.restore_of(tenant.id).is_some_and(|restore| restore.point == *point) {
         return Ok(());
     }
+    let orphan = orphan_named(state, tenant.spec.name.as_str()).filter(|_| state.level() >= FeatureLevel::SURVIVING_DISKS);
+    let orphan = orphan.map(|(namespace, cluster)| {
+        format!(
+            "a later tenant with its name may run as the orphan {namespace} in {cluster}; save its data and delete that namespace first"
+        )
+    });
+    refuse(&tenant.spec.name, orphan.as_deref())?;
     let problem = match tenant.phase {
         _ if state.backups_of(tenant.id).is_none_or(|backups| backups.repository.is_none() || backups.erasing().is_some()) => {
             Some("it has no backups")
