@@ -17,6 +17,19 @@ pub fn take_over(backup: &mut State, replaced: &State) {
     if replaced.level().min(backup.level()) >= FeatureLevel::RECOVERY {
         keep_repositories(backup, replaced);
     }
+    if replaced.level().min(backup.level()) >= FeatureLevel::SURVIVING_DISKS {
+        keep_lost_places(backup, replaced);
+    }
+}
+
+/// Keeps track of the orphans of failovers, which have writes that exist nowhere else.
+fn keep_lost_places(backup: &mut State, replaced: &State) {
+    for (id, lost) in replaced.records.lost_places.iter() {
+        let name = |state: &State| state.tenant_by_id(*id).map(|tenant| tenant.spec.name);
+        if name(backup) == name(replaced) {
+            backup.records.lost_places.insert(*id, lost.clone());
+        }
+    }
 }
 
 /// Keeps track of the repositories that tenants have begun or erased since the backup. Otherwise a failover would not find their newest

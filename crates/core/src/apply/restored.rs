@@ -78,7 +78,8 @@ impl Applier<'_> {
         let claims = std::mem::take(&mut self.state.records.data_claims);
         for (id, claim) in claims.iter() {
             let Some(tenant) = self.state.tenant_by_id(*id) else { continue };
-            if matches!(tenant.phase, Phase::Moving(moving) if moving.side_of(claim.cluster).is_some()) {
+            if matches!(tenant.phase, Phase::Moving(moving) if moving.side_of(claim.cluster).is_some() && !was_failed_over(self.state, &moving, claim))
+            {
                 self.observe_moving(claim.cluster, tenant, &claim.seen, true);
                 self.abort_outdated_copy(*id);
             } else {
@@ -230,6 +231,15 @@ impl Applier<'_> {
             self.state.remove_queued_move(id);
         }
     }
+}
+
+/// Whether a failover has brought a tenant to the other side of its move. The lost side must stay an orphan: a soak time would delete it.
+fn was_failed_over(state: &State, moving: &Moving, claim: &DataClaim) -> bool {
+    let (serving, lost) = (moving.serving(), state.lost_places(claim.seen.id).filter(|_| state.level() >= FeatureLevel::SURVIVING_DISKS));
+    let was_lost = lost.is_some_and(|(epoch, clusters)| {
+        epoch >= serving.epoch && clusters.iter().any(|name| name.as_str() == state.cluster_name(serving.cluster))
+    });
+    was_lost && claim.cluster != serving.cluster
 }
 
 /// The handover with which the cluster of a claim got its data, if the source's volumes can safely be deleted after a soak time.

@@ -324,3 +324,23 @@ fn a_failover_that_cannot_save_an_old_copy_does_not_start_it() {
     assert_eq!(end_stage(&mut fleet, "a", Some("the store is down")), Write);
     assert_eq!(restore_of(&fleet, "a").point, first);
 }
+
+#[test]
+fn a_restore_of_the_service_gives_the_orphan_of_a_failover_no_soak_time() {
+    let mut fleet = fleet_with(&[]);
+    add_tenant(&mut fleet, "a", "c1");
+    fleet.must(Ask::MoveTenant { name: name("a"), to: Some(name("c0")), options: MoveOptions::default() });
+    carry(&mut fleet, "a", Stage::Soak);
+    let mut restored = fleet.clone();
+    fail_over(&mut fleet);
+    roadstead_core::apply::take_over(&mut restored.state, &fleet.state);
+    restored.command(Command::Incarnate { incarnation: Incarnation(1) });
+    let tenant = fleet.tenant("a");
+    let seen = ObservedTenant { id: tenant.id, epoch: tenant.phase.binding().unwrap().epoch, phase: ObservedPhase::Running };
+    for cluster in ["c0", "c1", "c2", "c3"] {
+        let tenants = Vec::from_iter((cluster == "c1").then_some(seen));
+        restored.must(Ask::Report(Box::new(Report { complete: Some(Incarnation(1)), ..report(cluster, None, tenants) })));
+    }
+    assert_eq!((home_of(&restored, "a").as_str(), stage_of(&restored, "a")), ("c1", None));
+    assert!(for_cluster(&restored.state, id_of(&restored, "c0")).tenants.is_empty());
+}
