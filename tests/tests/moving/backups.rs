@@ -92,6 +92,8 @@ async fn a_backup_brings_files_and_secrets_back_after_a_mistake_and_after_the_lo
 
     says(&world.run(&["events", "anvils"])?, &["restore-aborted", "restore-ended"])?;
 
+    let service = world.path("service").display().to_string();
+    world.run(&["admin", "backup", "-o", &service])?;
     lose_cluster(&mut world).await?;
     fs::remove_dir_all(world.path("fleet/clusters").join(LOST))?;
     let plan = make_failover(&world, "anvils").await?;
@@ -108,7 +110,21 @@ async fn a_backup_brings_files_and_secrets_back_after_a_mistake_and_after_the_lo
     fs::rename(&repository, world.path("elsewhere"))?;
     says(&refusal(&world, &["backup", "anvils", "--watch"])?, &["its repository is gone"])?;
     fs::rename(world.path("elsewhere"), &repository)?;
+    forget_the_failover(&world, &service, &key).await?;
     change_the_store(&world)
+}
+
+/// The restored service has the given secret only for the lost cluster, but later backups still have it.
+async fn forget_the_failover(world: &World, service: &str, key: &str) -> Result<()> {
+    world.run(&["admin", "restore", service, "--i-know"])?;
+    world.run(&["admin", "waive-fence", LOST, "--i-know"])?;
+    until("the tenant is unlocked", async || says(&world.run(&["backup", "unlock", "--recovery-key", key])?, &["unlocked: 1"])).await?;
+    says(&world.run(&["secret", "list", "anvils"])?, &["Unreadable"])?;
+    world.watch(&["backup", "anvils", "--watch"])?;
+    world.run(&["cordon", LOST])?;
+    world.watch(&["clone", "anvils", "twin", "--watch"])?;
+    assert_eq!(data_of(world, "twin")?, data_of(world, "anvils")?);
+    world.run_with_input(&["secret", "set", "anvils", "smtp", "--from-file", "password=-"], "given").map(drop)
 }
 
 /// Gives the tenant a class version with another volume, and returns a new file in that volume.

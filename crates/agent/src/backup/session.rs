@@ -88,7 +88,12 @@ impl Session {
         let Some(newest) = self.newest().await? else { return Ok(()) };
         let why = "its data is outdated, because its newest backup is from a later place: `roadstead restore` brings that backup, and \
                    `roadstead backup` keeps the present data";
-        if self.manifest(&newest).await?.declared.epoch > own { Err(Failed::Refused(why.to_owned())) } else { Ok(()) }
+        if self.declared(&newest).await?.epoch > own { Err(Failed::Refused(why.to_owned())) } else { Ok(()) }
+    }
+
+    /// What the placement service knew at the time of a backup.
+    pub(crate) async fn declared(&mut self, point: &Point) -> Result<Declared, Failed> {
+        Ok(self.manifest(point).await?.declared)
     }
 
     /// Deletes what has expired now that `newest` exists.

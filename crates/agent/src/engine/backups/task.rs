@@ -150,8 +150,10 @@ impl Task {
         if is_first && point.cause == Cause::Scheduled {
             session.check_not_outdated(self.tenant.intent.epoch).await?;
         }
+        let has_secrets = self.complete_secrets(session).await;
         let left_out = session.back_up(&mut point, self.declared.clone(), &self.backup.record).await?;
         self.announce(&point);
+        has_secrets?;
         let recorded = self.later.wait_for(|later| later.record.newest.as_ref() == Some(&point));
         let confirmed = tokio::time::timeout(CONFIRMED_WITHIN, recorded).await.ok().and_then(|later| Some(later.ok()?.clone()));
         let is_due = self.backup.record.newest.as_ref().is_some_and(|last| last.time.0 / PRUNE_EVERY_MS != point.time.0 / PRUNE_EVERY_MS);
@@ -159,6 +161,20 @@ impl Task {
             session.prune(&point, policy.keep, record.pinned_below).await?;
         }
         check_complete(&left_out)
+    }
+
+    /// Takes the given secrets that this cluster cannot open from the newest backup. Fails if that lacks their version.
+    async fn complete_secrets(&mut self, session: &mut Session) -> Result<(), Failed> {
+        let mut lacking =
+            Vec::from_iter(self.tenant.intent.secrets.given.iter().filter(|it| !self.declared.given.contains_key(it.name.as_str())));
+        if let Some(newest) = self.backup.record.newest.as_ref().filter(|_| !lacking.is_empty()) {
+            let mut saved = session.declared(newest).await?.given;
+            saved.retain(|name, (version, _)| lacking.iter().any(|it| it.name.as_str() == name && it.version == *version));
+            lacking.retain(|it| !saved.contains_key(it.name.as_str()));
+            self.declared.given.extend(saved);
+        }
+        let why = |name| format!("it leaves the secret `{name}` out, which its cluster cannot open: run `roadstead secret set`");
+        lacking.first().map_or(Ok(()), |secret| Err(Failed::Refused(why(&secret.name))))
     }
 
     /// Returns the given secrets that this cluster cannot open yet.
