@@ -207,9 +207,13 @@ impl Site {
             }
         }
         for name in self.pods().await?.into_keys() {
-            let log = pods.logs(&name, &LogParams::default()).await?;
+            // A pod is ready before its process has written anything.
+            let log = until("the agent has begun its log", || async {
+                Some(pods.logs(&name, &LogParams::default()).await?).filter(|log| log.contains("INFO")).context("it has no INFO line")
+            })
+            .await?;
             let error = log.lines().find(|line| line.contains("ERROR"));
-            ensure!(log.contains("INFO") && error.is_none(), "{name} has logged {error:?}");
+            ensure!(error.is_none(), "{name} has logged {error:?}");
         }
         Ok(())
     }
