@@ -143,7 +143,7 @@ async fn save(restic: &Restic<'_>, volume: &str, tag: &str, is_in_use: bool) -> 
         return Ok(empty);
     }
     // Files also vanish if the volume is unmounted.
-    let identity = || fs::metadata(restic.folder.canonicalize()?).map(|top| (top.dev(), top.ino()));
+    let identity = || fs::metadata(restic.folder).map(|top| (top.dev(), top.ino()));
     let before = identity()?;
     // The volume's path changes with each pod, so the host alone finds the previous snapshot.
     let output = match restic.run_locking(&["backup", "--host", volume, "--group-by=host", "--tag", tag, "."], &[]).await {

@@ -228,5 +228,10 @@ fn messages(errors: &[u8]) -> String {
         let json: serde_json::Value = serde_json::from_str(line).unwrap_or_default();
         json["message"].as_str().or(json["error"]["message"].as_str()).unwrap_or(line).to_owned()
     };
-    String::from_utf8_lossy(errors).lines().map(message).collect::<Vec<_>>().join("; ")
+    // The pause differs with each attempt, and would make the same error a new one.
+    let without_pause =
+        |line: String| line.strip_prefix(RETRIES_FIRST).and_then(|rest| Some(rest.split_once(": ")?.1.to_owned())).unwrap_or(line);
+    let mut all: Vec<_> = String::from_utf8_lossy(errors).lines().map(message).map(without_pause).collect();
+    all.dedup();
+    all.join("; ")
 }

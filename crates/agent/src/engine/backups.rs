@@ -37,8 +37,8 @@ const RETRY_AFTER: [Duration; 2] = [Duration::from_secs(60), Duration::from_secs
 /// A report takes no further news above this size, because the end of a restore carries secrets.
 const MAX_REPORT_BYTES: usize = 256 << 10;
 
-/// A tenant, the task that reports, and its news. `None` ends the task.
-type Update = (TenantId, tokio::task::Id, Option<News>);
+/// A tenant, the task that reports, and news that go into one report. No news end the task.
+type Update = (TenantId, tokio::task::Id, Vec<News>);
 
 pub(super) struct Backups {
     tenants: BTreeMap<TenantId, Known>,
@@ -186,17 +186,19 @@ impl Backups {
         let Some((id, task, news)) = self.updates.1.recv().await else { return };
         let Some(known) = self.tenants.get_mut(&id) else { return };
         let Some(running) = known.running.as_ref().filter(|running| running.handle.id() == task) else { return };
-        let Some(news) = news else {
+        if news.is_empty() {
             (known.running, self.has_turn, self.has_changed) = (None, true, true);
             return;
-        };
-        let has_failed = matches!(news, News::Failed(..) | News::Stage(.., Err(_)));
-        known.failed = has_failed.then(|| (running.work, running.revision, Instant::now()));
-        known.unconfirmed.retain(|old| discriminant(old) != discriminant(&news) && !matches!(old, News::Failed(..)));
-        if matches!(news, News::Made(..)) && !known.unconfirmed.iter().any(|old| matches!(old, News::Repository(_))) {
-            known.unconfirmed.extend(known.successor.clone().map(News::Repository));
         }
-        known.unconfirmed.push(news);
+        for news in news {
+            let has_failed = matches!(news, News::Failed(..) | News::Stage(.., Err(_)));
+            known.failed = has_failed.then(|| (running.work, running.revision, Instant::now()));
+            known.unconfirmed.retain(|old| discriminant(old) != discriminant(&news) && !matches!(old, News::Failed(..)));
+            if matches!(news, News::Made(..)) && !known.unconfirmed.iter().any(|old| matches!(old, News::Repository(_))) {
+                known.unconfirmed.extend(known.successor.clone().map(News::Repository));
+            }
+            known.unconfirmed.push(news);
+        }
     }
 
     /// The tenants whose volumes are in use.

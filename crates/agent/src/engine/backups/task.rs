@@ -95,12 +95,15 @@ impl Task {
         self.send(None);
     }
 
-    fn send(&self, news: Option<News>) {
-        let _agent_has_ended = self.updates.send((self.tenant.intent.id, tokio::task::id(), news));
+    fn send(&self, news: impl IntoIterator<Item = News>) {
+        let _agent_has_ended = self.updates.send((self.tenant.intent.id, tokio::task::id(), Vec::from_iter(news)));
     }
 
-    fn announce(&self, point: &Point) {
-        self.backup.record.repository.iter().for_each(|repository| self.send(Some(News::Made(repository.name.clone(), point.clone()))));
+    /// What a backup lacks goes with it, so that no caller sees a success first.
+    fn announce(&self, point: &Point, gap: Option<&Failed>) {
+        let Some(repository) = &self.backup.record.repository else { return };
+        let failure = gap.map(|why| News::Failed(self.backup.revision, one_line(&why.to_string(), MAX_TROUBLE_BYTES)));
+        self.send([News::Made(repository.name.clone(), point.clone())].into_iter().chain(failure));
     }
 
     async fn carry_out(&mut self, interpreter: &impl Interpreter, work: Work) -> Result<Vec<Resealed>, Failed> {
@@ -152,7 +155,9 @@ impl Task {
         }
         let has_secrets = self.complete_secrets(session).await;
         let left_out = session.back_up(&mut point, self.declared.clone(), &self.backup.record).await?;
-        self.announce(&point);
+        let is_complete = has_secrets.clone().and(check_complete(&left_out));
+        self.announce(&point, is_complete.as_ref().err());
+        // Earlier backups may have the missing secret, so none is deleted.
         has_secrets?;
         let recorded = self.later.wait_for(|later| later.record.newest.as_ref() == Some(&point));
         let confirmed = tokio::time::timeout(CONFIRMED_WITHIN, recorded).await.ok().and_then(|later| Some(later.ok()?.clone()));
@@ -160,7 +165,7 @@ impl Task {
         if let Some(BackupIntent { policy: Some(policy), record, .. }) = confirmed.filter(|_| is_due) {
             session.prune(&point, policy.keep, record.pinned_below).await?;
         }
-        check_complete(&left_out)
+        is_complete
     }
 
     /// Takes the given secrets that this cluster cannot open from the newest backup. Fails if that lacks their version.
@@ -183,7 +188,7 @@ impl Task {
         let is_failover = !is_new_tenant && self.tenant.intent.refill != Some(Refill::Saved);
         let is_certain = is_new_tenant || is_failover && session.is_last(point).await;
         if !is_certain && let Some(unknown) = session.newest().await?.filter(|found| Some(found) > self.backup.record.newest.as_ref()) {
-            self.announce(&unknown);
+            self.announce(&unknown, None);
             // If the service prefers this backup, its answer ends the task.
             let is_known = self.later.wait_for(|later| later.record.newest.as_ref() >= Some(&unknown)).await.is_ok();
             if !is_known {

@@ -19,7 +19,7 @@ use super::room::{ROOM_ANNOTATION, Room};
 use super::snapshots::{self, Snapshots};
 use super::stand_ins::{self, StandIns};
 use super::totals::Meter;
-use super::volumes::{self, MovingVolume, SAVED_ANNOTATION, is_bound, is_replacement};
+use super::volumes::{self, MovingVolume, SAVED_ANNOTATION, is_bound, is_in_the_way, is_replacement};
 use super::{MOVE_MANAGER, MoveSettings, guard, manifests};
 use crate::backup::{Call, Contents, Credentials, Hook, Job, TenantData};
 use crate::interpreter::{DesiredTenant, Failed};
@@ -83,6 +83,38 @@ struct Claims {
 }
 
 impl Claims {
+    /// Also returns the claims that the agent has not created.
+    async fn list(&mut self, may_be_damaged: bool) -> Result<(Contents, Vec<PersistentVolumeClaim>), Failed> {
+        let (desired, storage) = (&self.desired, &self.settings.storage);
+        let (mut record, mut claims) = self.cluster.record_and_claims(desired).await?;
+        let secrets = TenantWork::new(&self.pods.writer, desired).generated_secrets().await;
+        let others = match volumes::of_operators(desired, &record, &claims, storage) {
+            Err(failed) if !volumes::foreign(&record, &claims, &[]).is_empty() => return Err(failed),
+            others => others,
+        };
+        if let Err(failed @ (Failed::Transient { .. } | Failed::Throttled { .. })) = secrets {
+            return Err(failed);
+        }
+        let intact = volumes::list(&record, &desired.intent.volumes, &claims, storage).and(others.clone()).and(secrets.clone());
+        let is_half_written = TenantWork::new(&self.pods.writer, desired).read_namespace(|_, ns| Some(ns.object.as_ref()?.receiving));
+        let (is_damaged, (of_operators, left_out)) = (intact.is_err() || is_half_written == Some(true), others.unwrap_or_default());
+        if !may_be_damaged {
+            intact?;
+        }
+        // A restore also saves a claim that has replaced a volume, unless that claim is not bound: it has no data, and may never mount.
+        claims.retain(|claim| is_bound(claim) || !is_in_the_way(&record, claim));
+        let is_unrecorded =
+            |claim: &&PersistentVolumeClaim| is_replacement(&record, claim) || of_operators.iter().any(|it| it.name == claim.name_any());
+        let unrecorded = claims.iter().filter(is_unrecorded).cloned().collect();
+        record.volumes.values_mut().for_each(|volume| volume.uid = None);
+        let existing: Vec<_> =
+            desired.intent.volumes.iter().filter(|it| claims.iter().any(|claim| claim.name_any() == it.name.as_str())).cloned().collect();
+        let all = [volumes::list(&record, &existing, &claims, storage)?, of_operators].concat();
+        self.listed = (all.clone(), claims.into_iter().filter(|claim| all.iter().any(|it| it.name == claim.name_any())).collect());
+        let volumes = all.into_iter().map(|it| (it.name.clone(), json!(MovingVolume { copy_of: None, ..it }))).collect();
+        Ok((Contents { volumes, secrets: json!(secrets.ok()), left_out, is_damaged }, unrecorded))
+    }
+
     async fn mount(&mut self, volumes: &[MovingVolume], stand_ins: &StandIns, is_source: bool) -> Result<(), Failed> {
         self.mounter.shutdown().await;
         let mut pauses = CLAIM_PAUSES.into_iter();
@@ -114,13 +146,13 @@ impl Claims {
         }
     }
 
-    /// Deletes the saved claims that have replaced one of these volumes. An adopted StatefulSet creates such claims.
+    /// Deletes the saved or unbound claims that have the names of these volumes. Adopted StatefulSets and unfinished moves leave such claims.
     async fn delete_replacements(&self, volumes: &[MovingVolume]) -> Result<(), Failed> {
         let (api, began) =
             (Api::<PersistentVolumeClaim>::namespaced(self.pods.writer.client.clone(), &self.pods.namespace), Instant::now());
         loop {
             let (record, claims) = self.cluster.record_and_claims(&self.desired).await?;
-            let found = claims.iter().find(|claim| is_replacement(&record, claim) && volumes.iter().any(|it| it.name == claim.name_any()));
+            let found = claims.iter().find(|claim| is_in_the_way(&record, claim) && volumes.iter().any(|it| it.name == claim.name_any()));
             let Some(claim) = found else { return Ok(()) };
             volumes::check_saved(claim)?;
             let (name, uid) = (claim.name_any(), claim.uid());
@@ -181,40 +213,16 @@ impl Claims {
 #[tonic::async_trait]
 impl TenantData for Claims {
     async fn read(&mut self, may_be_damaged: bool) -> Result<Contents, Failed> {
-        let (desired, storage) = (&self.desired, &self.settings.storage);
-        let (mut record, mut claims) = self.cluster.record_and_claims(desired).await?;
-        let secrets = TenantWork::new(&self.pods.writer, desired).generated_secrets().await;
-        let others = match volumes::of_operators(desired, &record, &claims, storage) {
-            Err(failed) if !volumes::foreign(&record, &claims, &[]).is_empty() => return Err(failed),
-            others => others,
-        };
-        if let Err(failed @ (Failed::Transient { .. } | Failed::Throttled { .. })) = secrets {
-            return Err(failed);
-        }
-        let intact = volumes::list(&record, &desired.intent.volumes, &claims, storage).and(others.clone()).and(secrets.clone());
-        let is_half_written = TenantWork::new(&self.pods.writer, desired).read_namespace(|_, ns| Some(ns.object.as_ref()?.receiving));
-        let (is_damaged, (of_operators, left_out)) = (intact.is_err() || is_half_written == Some(true), others.unwrap_or_default());
-        if !may_be_damaged {
-            intact?;
-        }
-        // A restore also saves a claim that has replaced a volume, unless that claim is not bound: it has no data, and may never mount.
-        claims.retain(|claim| is_bound(claim) || !is_replacement(&record, claim));
-        let is_unrecorded =
-            |claim: &&PersistentVolumeClaim| is_replacement(&record, claim) || of_operators.iter().any(|it| it.name == claim.name_any());
-        for claim in Vec::from_iter(claims.iter().filter(is_unrecorded).filter(|_| may_be_damaged)) {
+        let (contents, unrecorded) = self.list(may_be_damaged).await?;
+        // A forced restore goes on after a failed save, so the mark comes first.
+        for claim in if may_be_damaged { unrecorded } else { Vec::new() } {
             let patch = json!({"metadata": {"annotations": {SAVED_ANNOTATION: claim.uid()}}});
             self.pods
                 .writer
                 .merge(&core_object("PersistentVolumeClaim", &claim.name_any()), &self.pods.namespace, patch, MOVE_MANAGER)
                 .await?;
         }
-        record.volumes.values_mut().for_each(|volume| volume.uid = None);
-        let existing: Vec<_> =
-            desired.intent.volumes.iter().filter(|it| claims.iter().any(|claim| claim.name_any() == it.name.as_str())).cloned().collect();
-        let all = [volumes::list(&record, &existing, &claims, storage)?, of_operators].concat();
-        self.listed = (all.clone(), claims.into_iter().filter(|claim| all.iter().any(|it| it.name == claim.name_any())).collect());
-        let volumes = all.into_iter().map(|it| (it.name.clone(), json!(MovingVolume { copy_of: None, ..it }))).collect();
-        Ok(Contents { volumes, secrets: json!(secrets.ok()), left_out, is_damaged })
+        Ok(contents)
     }
 
     async fn hold(&mut self, consistency: Consistency) -> Result<Consistency, Failed> {
@@ -233,7 +241,7 @@ impl TenantData for Claims {
     }
 
     async fn use_scratch(&mut self, volumes: Vec<String>) -> Result<bool, Failed> {
-        self.read(true).await?;
+        self.list(true).await?;
         let found = stand_ins::find(&self.pods.writer.client, &self.listed.1).await?;
         let Some(empty) = found.filter(|found| volumes.iter().all(|name| found.contains_key(name))) else { return Ok(false) };
         self.listed.0.retain(|volume| volumes.contains(&volume.name));

@@ -15,6 +15,7 @@ use crate::interpreter::{DesiredTenant, Failed};
 use crate::kube::disks::{COPY_OF_ANNOTATION, Disk};
 use crate::kube::errors;
 use crate::kube::object::compare::nano;
+use crate::kube::object::labels::DISK_ANNOTATION;
 use crate::kube::record::Record;
 use crate::mover_pod::protocol::SecretData;
 
@@ -111,7 +112,17 @@ pub(super) fn is_replacement(record: &Record, claim: &PersistentVolumeClaim) -> 
 }
 
 pub(super) fn is_bound(claim: &PersistentVolumeClaim) -> bool {
-    claim.spec.as_ref().is_some_and(|spec| spec.volume_name.is_some())
+    claim.spec.as_ref().is_some_and(|spec| spec.volume_name.is_some()) && !awaits_disk(claim)
+}
+
+/// Whether a move has reserved this claim for a disk that has not arrived.
+fn awaits_disk(claim: &PersistentVolumeClaim) -> bool {
+    claim.annotations().contains_key(DISK_ANNOTATION) && claim.status.as_ref().and_then(|it| it.phase.as_deref()) == Some("Pending")
+}
+
+/// Whether a restore needs a new claim with this name.
+pub(super) fn is_in_the_way(record: &Record, claim: &PersistentVolumeClaim) -> bool {
+    is_replacement(record, claim) || awaits_disk(claim)
 }
 
 /// Keeps a restore from deleting data that has appeared after its stage `Save`.
