@@ -2,13 +2,10 @@
 //! of any data.
 
 use super::applier::Applier;
-use crate::model::backup::{CANNOT_SAVE, DID_NOT_STOP, LostPlace, Point, Restore, RestoreStage};
+use crate::model::backup::{CANNOT_SAVE, DID_NOT_STOP, Point, Restore, RestoreStage};
 use crate::model::secret::Resealed;
-use crate::model::{Binding, ClusterId, Epoch, EventKind, FeatureLevel, Phase, Revision, Tenant, TenantFacts, TenantId};
-use crate::rules::backup::{keeps_disks_in, with_version_of};
-
-/// How many of a tenant's lost clusters are remembered.
-const MAX_LOST_CLUSTERS: usize = 8;
+use crate::model::{Binding, ClusterId, EventKind, FeatureLevel, Phase, Revision, Tenant, TenantFacts, TenantId};
+use crate::rules::backup::with_version_of;
 
 impl Applier<'_> {
     pub(super) fn request_restore(&mut self, tenant: &Tenant, point: &Point) {
@@ -50,7 +47,7 @@ impl Applier<'_> {
         self.touch_places(id);
     }
 
-    fn change_restore(&mut self, id: TenantId, change: impl FnOnce(&mut Restore)) {
+    pub(super) fn change_restore(&mut self, id: TenantId, change: impl FnOnce(&mut Restore)) {
         self.change_backups(id, |backups| backups.restore.as_mut().map_or((), change));
         self.touch_places(id);
     }
@@ -150,67 +147,8 @@ impl Applier<'_> {
         self.restart_time_of_member(id);
     }
 
-    /// Takes a tenant out of a lost cluster. If it `restores`, it gets its backup, unless it keeps its disks or has a newer old copy.
-    pub(super) fn lose_place(&mut self, lost: ClusterId, id: TenantId, restores: bool) {
-        let place = |this: &Self| this.state.tenant_by_id(id)?.phase.binding();
-        let (before, was_restoring) = (place(self).filter(|binding| binding.cluster == lost), self.state.restore_of(id).is_some());
-        let live_copy = self.live_copy_of(id);
-        let with_disks = self.state.tenant_by_id(id).and_then(|tenant| keeps_disks_in(self.state, &tenant));
-        self.forget_tenant(lost, id);
-        let restores = restores && place(self).is_none_or(|copy| Some(copy.cluster) != with_disks);
-        let Some(before) = before else { return };
-        if self.state.level() >= FeatureLevel::RECOVERY && self.state.tenant_by_id(id).is_some() {
-            self.record_lost_place(id, lost, before.epoch);
-        }
-        let (point, has_copy) = (self.state.recovery_point(id).filter(|_| restores || was_restoring).cloned(), place(self).is_some());
-        if has_copy || point.is_none() {
-            self.pin_backups(id);
-        }
-        let has_clean_copy = place(self).is_some_and(|copy| Some(copy.cluster) != live_copy);
-        if let Some(point) = point.filter(|point| !has_clean_copy || was_restoring || point.revision >= before.epoch) {
-            // The backups after a chosen one have data that was given up.
-            let last = self.state.backups_of(id).and_then(|backups| backups.restore.as_ref());
-            let wants_newest = last.is_none_or(|it| it.wants_newest || it.point != point || it.stage == RestoreStage::Aborted);
-            self.begin_restore(id, point, if has_copy { RestoreStage::Save } else { RestoreStage::Write });
-            self.change_restore(id, |restore| restore.wants_newest = wants_newest);
-        }
-    }
-
-    /// The target of a move whose copy may have been read while the tenant wrote.
-    fn live_copy_of(&self, id: TenantId) -> Option<ClusterId> {
-        let Phase::Moving(moving) = self.state.tenant_by_id(id)?.phase else { return None };
-        let is_live = !moving.stage.is_switched() && !moving.is_return;
-        (is_live && self.state.level() >= FeatureLevel::LOST_CLUSTERS).then_some(moving.target.cluster)
-    }
-
-    fn record_lost_place(&mut self, id: TenantId, cluster: ClusterId, epoch: Epoch) {
-        let lost = if self.state.level() >= FeatureLevel::LOST_CLUSTERS {
-            let last = self.state.cluster_by_id(cluster).map(|cluster| cluster.spec.name.clone());
-            let earlier = self.state.lost_places(id).into_iter().flat_map(|(_, clusters)| clusters);
-            LostPlace::V2(epoch, last.into_iter().chain(earlier).take(MAX_LOST_CLUSTERS).collect())
-        } else {
-            LostPlace::V1(epoch)
-        };
-        self.state.records.lost_places.insert(id, lost);
-    }
-
-    fn pin_backups(&mut self, id: TenantId) {
+    pub(super) fn pin_backups(&mut self, id: TenantId) {
         let revision = self.revision();
         self.change_backups(id, |backups| backups.pinned_below = revision);
-    }
-
-    /// Takes all tenants out of a cluster, without their backups.
-    pub(super) fn give_up_tenants(&mut self, lost: ClusterId) {
-        for id in self.state.tenants.of_cluster(lost).collect::<Vec<_>>() {
-            self.lose_place(lost, id, false);
-        }
-    }
-
-    /// The tenants with a backup for which a failover had no move. Those without room wait like new tenants, so spillover rents for them.
-    pub(super) fn recover_the_rest(&mut self, lost: ClusterId) {
-        let is_left = |it: &Tenant| it.is_served_by(lost) && !it.phase.is_deleted() && self.state.recovery_point(it.id).is_some();
-        for tenant in self.state.tenants_of_cluster(lost).filter(is_left).collect::<Vec<_>>() {
-            self.lose_place(lost, tenant.id, true);
-        }
     }
 }

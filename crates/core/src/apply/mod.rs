@@ -15,6 +15,7 @@
 //!   (operators' orders end automatic work).
 //! - The fleet: `join` (tokens), `secret`, `cluster`, `fleet` (pools, classes, policy), `capacity` (rented clusters), `bookkeeping` (history
 //!   and bills, after each entry).
+//! - Backups of tenants: `backup`, `from_backup` (restores), `lost_places` (failovers), `clone`, `rollout_backups`.
 //! - The service: `admin` (expiry, levels, incarnations), `removals` (approvals).
 
 mod applied;
@@ -50,6 +51,7 @@ mod join;
 mod secret;
 mod backup;
 mod from_backup;
+mod lost_places;
 mod clone;
 mod rollout_backups;
 mod cluster;

@@ -9,6 +9,7 @@
 //! latest handover. Requires [`FeatureLevel::MIGRATION`].
 
 use super::applier::Applier;
+use super::lost_places::may_go_on_moving;
 use crate::model::migration::{After, Migration, MoveOptions, Moving, OldCopyEvent, Stage, Step};
 use crate::model::{
     Binding, ClaimedVolumes, Cluster, ClusterId, DataClaim, Desired, Epoch, EventKind, FeatureLevel, ObservedFacts, ObservedPhase,
@@ -42,8 +43,12 @@ impl Applier<'_> {
     /// Keeps a claim until every cluster has reported, unless another cluster has a stronger claim.
     pub(super) fn record_data_claim(&mut self, cluster: ClusterId, seen: ObservedTenant, facts: &[ObservedFacts]) {
         let claim = DataClaim { cluster, seen };
-        if self.state.records.data_claims.get(&seen.id).is_some_and(|known| !claim.beats(known)) {
-            return;
+        if let Some(known) = self.state.records.data_claims.get(&seen.id).copied() {
+            let loser = if claim.beats(&known) { known } else { claim };
+            self.find_lost_place(seen.id, loser.cluster, loser.seen.epoch);
+            if !claim.beats(&known) {
+                return;
+            }
         }
         self.state.records.data_claims.insert(seen.id, claim);
         if let Some(facts) = facts.iter().find(|facts| facts.id == seen.id).filter(|_| self.state.level() >= FeatureLevel::CLAIMED_VOLUMES)
@@ -78,8 +83,8 @@ impl Applier<'_> {
         let claims = std::mem::take(&mut self.state.records.data_claims);
         for (id, claim) in claims.iter() {
             let Some(tenant) = self.state.tenant_by_id(*id) else { continue };
-            if matches!(tenant.phase, Phase::Moving(moving) if moving.side_of(claim.cluster).is_some() && !was_failed_over(self.state, &moving, claim))
-            {
+            self.find_failover(&tenant, claim);
+            if may_go_on_moving(self.state, &tenant, claim) {
                 self.observe_moving(claim.cluster, tenant, &claim.seen, true);
                 self.abort_outdated_copy(*id);
             } else {
@@ -231,15 +236,6 @@ impl Applier<'_> {
             self.state.remove_queued_move(id);
         }
     }
-}
-
-/// Whether a failover has brought a tenant to the other side of its move. The lost side must stay an orphan: a soak time would delete it.
-fn was_failed_over(state: &State, moving: &Moving, claim: &DataClaim) -> bool {
-    let (serving, lost) = (moving.serving(), state.lost_places(claim.seen.id).filter(|_| state.level() >= FeatureLevel::SURVIVING_DISKS));
-    let was_lost = lost.is_some_and(|(epoch, clusters)| {
-        epoch >= serving.epoch && clusters.iter().any(|name| name.as_str() == state.cluster_name(serving.cluster))
-    });
-    was_lost && claim.cluster != serving.cluster
 }
 
 /// The handover with which the cluster of a claim got its data, if the source's volumes can safely be deleted after a soak time.

@@ -187,7 +187,7 @@ impl FeatureLevel {
 
     /// A failover restores nothing over shared disks with the tenant's latest data, and repeats a failed `Save`. A forced restore ends if its
     /// tenant does not stop. A restore is refused beside an orphan with the tenant's name, and counts as a change of the class version.
-    /// A restore of the service keeps the lost places.
+    /// A restore of the service keeps the lost places, and finds others in the reports. A failover ends the moves into its cluster.
     pub const SURVIVING_DISKS: Self = Self(22);
 }
 

@@ -325,22 +325,48 @@ fn a_failover_that_cannot_save_an_old_copy_does_not_start_it() {
     assert_eq!(restore_of(&fleet, "a").point, first);
 }
 
-#[test]
-fn a_restore_of_the_service_gives_the_orphan_of_a_failover_no_soak_time() {
+/// The tenant `a` has a backup in `c1`, and moves to `c0`.
+fn arriving(stage: Stage) -> Fleet {
     let mut fleet = fleet_with(&[]);
     add_tenant(&mut fleet, "a", "c1");
     fleet.must(Ask::MoveTenant { name: name("a"), to: Some(name("c0")), options: MoveOptions::default() });
-    carry(&mut fleet, "a", Stage::Soak);
-    let mut restored = fleet.clone();
+    carry(&mut fleet, "a", stage);
+    fleet
+}
+
+#[test]
+fn a_failover_ends_a_move_into_the_lost_cluster_so_that_backups_go_on() {
+    let mut fleet = arriving(Stage::PreCopy);
     fail_over(&mut fleet);
-    roadstead_core::apply::take_over(&mut restored.state, &fleet.state);
-    restored.command(Command::Incarnate { incarnation: Incarnation(1) });
-    let tenant = fleet.tenant("a");
-    let seen = ObservedTenant { id: tenant.id, epoch: tenant.phase.binding().unwrap().epoch, phase: ObservedPhase::Running };
-    for cluster in ["c0", "c1", "c2", "c3"] {
-        let tenants = Vec::from_iter((cluster == "c1").then_some(seen));
-        restored.must(Ask::Report(Box::new(Report { complete: Some(Incarnation(1)), ..report(cluster, None, tenants) })));
+    assert_eq!((home_of(&fleet, "a").as_str(), stage_of(&fleet, "a")), ("c1", None));
+    fleet.must(ask(BackupCommand::Request(name("a"))));
+}
+
+#[test]
+fn a_restored_service_stops_the_orphan_of_a_failover_and_never_deletes_it() {
+    let seen =
+        |fleet: &Fleet, phase| ObservedTenant { id: fleet.tenant("a").id, epoch: fleet.tenant("a").phase.binding().unwrap().epoch, phase };
+    for stage in [Stage::Reserve, Stage::PreCopy, Stage::Quiesce, Stage::FinalCopy, Stage::Activate, Stage::Soak] {
+        for case in 0..8 {
+            let [is_same_group, still_runs, reports_first] = [1, 2, 4].map(|bit| case & bit > 0);
+            let mut fleet = arriving(stage);
+            let mut restored = fleet.clone();
+            carry(&mut fleet, "a", Stage::Soak);
+            let orphan = seen(&fleet, if still_runs { ObservedPhase::Running } else { ObservedPhase::Stopped });
+            fail_over(&mut fleet);
+            if is_same_group {
+                roadstead_core::apply::take_over(&mut restored.state, &fleet.state);
+            }
+            restored.command(Command::Incarnate { incarnation: Incarnation(1) });
+            let mut reports = [("c0", vec![orphan]), ("c1", vec![seen(&fleet, ObservedPhase::Running)]), ("c2", vec![]), ("c3", vec![])];
+            reports.rotate_left(usize::from(!reports_first));
+            for (cluster, tenants) in reports {
+                restored.must(Ask::Report(Box::new(Report { complete: Some(Incarnation(1)), ..report(cluster, None, tenants) })));
+            }
+            let lost = id_of(&restored, "c0");
+            assert_eq!((home_of(&restored, "a").as_str(), stage_of(&restored, "a")), ("c1", None), "{stage:?} {case}");
+            assert!(for_cluster(&restored.state, lost).tenants.is_empty(), "{stage:?} {case}");
+            assert!(!still_runs || of_superseded(&restored.state, &restored.tenant("a"), lost, orphan.epoch).is_some(), "{stage:?} {case}");
+        }
     }
-    assert_eq!((home_of(&restored, "a").as_str(), stage_of(&restored, "a")), ("c1", None));
-    assert!(for_cluster(&restored.state, id_of(&restored, "c0")).tenants.is_empty());
 }

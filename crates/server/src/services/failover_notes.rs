@@ -73,5 +73,15 @@ fn notes_on_backups(state: &State, plan: &Plan) -> Vec<String> {
     let moving = moving.map(|(_, name)| {
         format!("moving tenants such as {name} may have a newer copy than their backup; --restore saves that copy as `Replaced`")
     });
-    oldest.into_iter().chain(live).chain(moving).collect()
+    let mut changed = points.iter().filter(|(point, name)| {
+        let secrets = state.tenant(name.as_str()).and_then(|tenant| state.secrets_of(tenant.id));
+        secrets.is_some_and(|secrets| secrets.given.values().any(|secret| secret.version > point.revision))
+    });
+    let changed = changed.next().map(|(_, name)| {
+        format!(
+            "tenants with a given secret that is newer than their backup: {}, such as {name}; set it again afterwards",
+            changed.count() + 1
+        )
+    });
+    oldest.into_iter().chain(live).chain(moving).chain(changed).collect()
 }

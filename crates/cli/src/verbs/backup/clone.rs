@@ -74,6 +74,7 @@ impl CloneTenant {
         warn_if_live(name, &backup);
         if let Some(waiting) = self.waiting.begin(&self.connection) {
             follow(&client, name, &backup, waiting).await?;
+            self.report.text(&format!("tenant/{name} is ready\n"));
         }
         self.report.document(&document(&backup))
     }

@@ -84,7 +84,8 @@ impl Recovery {
                         print_note!("tenant/{name} was restored from {}", phrase(backup));
                         restored.push(name.clone());
                     } else if restore.id.is_none() {
-                        print_note!("tenant/{name} was not restored: unless it stays behind, it goes on with the volumes of its last move");
+                        let cluster = status.binding.map_or_else(|| "no cluster".to_owned(), |binding| binding.cluster);
+                        print_note!("tenant/{name} was not restored: it has its volumes in {cluster}");
                     }
                     self.open.remove(&name);
                 }

@@ -14,6 +14,7 @@ use crate::failure::{Exit, Failure};
 use crate::output::backups::{document, phrase, time};
 use crate::output::flags::Report;
 use crate::verbs::moves::move_to;
+use crate::verbs::settling::until_settled;
 use crate::verbs::waiting::{WAIT_FLAGS, WaitFlags, Waiting};
 
 /// Arguments of `roadstead restore`.
@@ -46,7 +47,7 @@ pub struct Restore {
     #[command(flatten)]
     keys: KeyFiles,
     /// End a restore that has not begun to write. The tenant goes on with its data.
-    #[arg(long, conflicts_with_all = ["at", "accept_loss", "i_know", "to", "recovery_key", WAIT_FLAGS])]
+    #[arg(long, conflicts_with_all = ["at", "accept_loss", "i_know", "to", "recovery_key"])]
     abort: bool,
     /// Show what would be lost, but change nothing.
     #[arg(long, conflicts_with = WAIT_FLAGS)]
@@ -78,7 +79,7 @@ impl Restore {
                     .restore(names, waiting)
                     .await?
             }
-            [name] if self.abort => return self.abort(&client, name).await,
+            [name] if self.abort => return self.abort(&client, name, waiting).await,
             [name] if !name.contains('.') => self.in_place(&client, name, waiting).await.map(|()| vec![name.clone()])?,
             _ => return Err(Failure::usage("name one tenant").hint("repositories and several names need --recovery-key")),
         };
@@ -87,10 +88,13 @@ impl Restore {
         moved.map_err(|failure| failure.hint("the data is restored: go on with `roadstead move`"))
     }
 
-    async fn abort(&self, client: &Client, name: &str) -> Result<(), Failure> {
+    async fn abort(&self, client: &Client, name: &str, waiting: Option<Waiting>) -> Result<(), Failure> {
         let request = v1::AbortRestoreRequest { request_id: request_id(), tenant: name.to_owned(), dry_run: self.dry_run };
         send!(client, &format!("abort the restore of tenant/{name}"), backup, abort_restore, request)?;
         self.report.text(&format!("tenant/{name}: restore aborted{}\n", if self.dry_run { " (dry run)" } else { "" }));
+        if let Some(waiting) = waiting {
+            until_settled(client, &[name.to_owned()], &[name.to_owned()].into(), waiting).await?;
+        }
         self.report.document(&serde_json::json!({"tenant": name}))
     }
 

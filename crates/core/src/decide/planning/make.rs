@@ -10,7 +10,7 @@ use crate::model::{
     ClusterId, FeatureLevel, Kind, Millis, Name, Phase, Rejection, ShardId, Share, Tenant, TenantId, Timestamp, one_line, places,
 };
 use crate::planner::{self, Casualty, Data, Proposal, Reason, Snapshot, StayReason};
-use crate::rules::backup::keeps_disks_in;
+use crate::rules::backup::{keeps_disks_in, replaces_copy};
 use crate::rules::capacity::egress_warnings;
 use crate::rules::find_cluster;
 use crate::rules::group::ties;
@@ -268,7 +268,8 @@ fn add_casualties(state: &State, plan: &mut Plan, lost: ClusterId, casualties: &
                 let hint = match keeps_disks_in(state, &tenant) {
                     Some(_) => ": the same disks, which need no backup; detach them from the lost machines",
                     None if volume_plan(state, tenant.id).shares_disks() => ", once its disks are detached from the lost machines",
-                    None if has_backup => "; with --restore, a newer or safer backup replaces that copy",
+                    None if replaces_copy(state, &tenant, other) => "; with --restore, its backup replaces that copy",
+                    None if has_backup => "; also with --restore, because its backup is older still",
                     None => "",
                 };
                 let room = MAX_TEXT_BYTES.saturating_sub(start.len());
