@@ -1,8 +1,8 @@
 //! An adopted tenant has a Secret that the placement service does not know, and a StatefulSet that creates a lost claim again.
 
 use anyhow::{Context, Result, ensure};
+use roadstead_tests::cli;
 use roadstead_tests::process::until;
-use roadstead_tests::{cli, joined};
 use serde_json::json;
 
 use super::fleet::{Fleet, Site};
@@ -18,7 +18,7 @@ async fn live(fleet: &Fleet, source: &Site, target: &Site) -> Result<()> {
     source.kubectl(concat!("apply -f ", env!("CARGO_MANIFEST_DIR"), "/tests/backups/adopted.yaml"))?;
     until("the pod runs", async || shell(source, "echo saved > /data/note")).await?;
     adopt(fleet, source)?;
-    let repository = until_backed_up(fleet).await?;
+    let repository = until_backed_up(fleet, "acme").await?;
 
     fleet.run("cordon source")?;
     fleet.run("clone acme twin --wait")?;
@@ -49,14 +49,12 @@ fn adopt(fleet: &Fleet, site: &Site) -> Result<()> {
 
 /// A running agent would stop the tenant before it writes to the new claim.
 async fn replace_claim(site: &Site) -> Result<()> {
-    let scale = |replicas| site.kubectl(&format!("-n {} scale deployment {} --replicas {replicas}", joined::SYSTEM, joined::AGENT));
-    scale(0)?;
-    site.kubectl(&format!("-n {} delete pods -l app.kubernetes.io/name={}", joined::SYSTEM, joined::AGENT))?;
+    site.stop_agent()?;
     for line in ["scale statefulset db --replicas 0", "delete pvc data-db-0", "scale statefulset db --replicas 1"] {
         site.kubectl(&format!("-n acme {line}"))?;
     }
     until("the pod has a new volume", async || shell(site, "test ! -e /data/note && echo later > /data/note")).await?;
-    scale(1).map(drop)
+    site.scale_agent(1)
 }
 
 fn has_saved_data(site: &Site) -> Result<()> {

@@ -6,7 +6,7 @@ use std::process::Command;
 use anyhow::Result;
 use roadstead_tests::group::{Group, Options, binary};
 use roadstead_tests::process::{Process, free_address, until};
-use roadstead_tests::testbed::{CSI_STORAGE_CLASS, CsiDriver, S3Server, Snapshotter, WholeCluster};
+use roadstead_tests::testbed::{CSI_DRIVER, CSI_STORAGE_CLASS, CsiDriver, S3Server, STORAGE_CLASS, Snapshotter, WholeCluster};
 use roadstead_tests::{cli, joined};
 use serde_json::{Value, json};
 
@@ -20,12 +20,17 @@ pub(super) struct Site {
 }
 
 impl Site {
-    async fn join(cluster: WholeCluster, group: &Group, relay: &str) -> Result<Self> {
-        let driver = CsiDriver::start(&cluster, &cluster.folder().join("disks"), 0).await?;
+    async fn join(cluster: WholeCluster, group: &Group, relay: &str, shares_disks: bool) -> Result<Self> {
+        let folder = if shares_disks { group.folder().to_owned() } else { cluster.folder() };
+        let driver = CsiDriver::start(&cluster, &folder.join("disks"), 0).await?;
         let snapshotter = Snapshotter::start(&cluster)?;
         cluster.import_postgres()?;
         let kubelet = cluster.kubelet_folder().display().to_string();
-        let flags = ["--kubelet-folder", &kubelet, "--copy-relay", relay, "--other-storage", CSI_STORAGE_CLASS];
+        let mut flags = vec!["--kubelet-folder", &kubelet, "--copy-relay", relay, "--other-storage", CSI_STORAGE_CLASS];
+        let local = format!("local={STORAGE_CLASS}");
+        if shares_disks {
+            flags.extend(["--shared-storage", CSI_DRIVER, "--storage", &local]);
+        }
         joined::join(&cluster, group, cluster.name(), &flags).await?;
         cluster.create_objects(&[json!({
             "apiVersion": "v1", "kind": "Secret", "metadata": {"name": "backups", "namespace": joined::SYSTEM},
@@ -38,6 +43,15 @@ impl Site {
     /// Splits `line` at spaces.
     pub(super) fn kubectl(&self, line: &str) -> Result<String> {
         self.cluster.kubectl(&line.split(' ').collect::<Vec<_>>())
+    }
+
+    pub(super) fn stop_agent(&self) -> Result<()> {
+        self.scale_agent(0)?;
+        self.kubectl(&format!("-n {} delete pods -l app.kubernetes.io/name={}", joined::SYSTEM, joined::AGENT)).map(drop)
+    }
+
+    pub(super) fn scale_agent(&self, replicas: u32) -> Result<()> {
+        self.kubectl(&format!("-n {} scale deployment {} --replicas {replicas}", joined::SYSTEM, joined::AGENT)).map(drop)
     }
 
     /// What explains a failed test.
@@ -57,6 +71,11 @@ pub(super) struct Fleet {
 impl Fleet {
     /// Also returns the clusters `source` and `target`.
     pub(super) async fn start() -> Result<(Self, [Site; 2])> {
+        Self::start_with(false).await
+    }
+
+    /// Shared disks outlast a cluster.
+    pub(super) async fn start_with(shares_disks: bool) -> Result<(Self, [Site; 2])> {
         let (source, target, s3) = tokio::try_join!(WholeCluster::start("source"), WholeCluster::start("target"), S3Server::start())?;
         // The source's address disappears with the source.
         let address = target.plane().address().ip();
@@ -69,7 +88,10 @@ impl Fleet {
             json!({"location": fleet.s3.location(), "credentials": "backups", "recoveryKey": fleet.run("backup key recovery.key")?});
         until("the service accepts stores", || async { fleet.apply("BackupStore", "vault", &store) }).await?;
         cli::run(&fleet.group, 1, &["apply", "-f", concat!(env!("CARGO_MANIFEST_DIR"), "/tests/backups/fleet.yaml")])?;
-        let sites = tokio::try_join!(Site::join(source, &fleet.group, &relay), Site::join(target, &fleet.group, &relay))?;
+        let sites = tokio::try_join!(
+            Site::join(source, &fleet.group, &relay, shares_disks),
+            Site::join(target, &fleet.group, &relay, shares_disks)
+        )?;
         Ok((fleet, sites.into()))
     }
 

@@ -15,3 +15,14 @@ spec:
   backup: {store: vault, every: 24h}
   # The hook locks nothing, so only the snapshots make the backups usable.
   quiesce: {backup: {exec: {in: StatefulSet/db, run: [sh, -c, "echo ready; read line"]}}}
+---
+apiVersion: roadstead.dev/v1
+kind: Class
+metadata: {name: mixed}
+spec:
+  version: 1.0.0
+  podSecurity: baseline
+  requests: {cpu: 10m, memory: 32Mi, pods: 1, largestPod: {cpu: 10m, memory: 32Mi}}
+  volumes: [{name: disk, size: 64Mi}, {name: copied, size: 64Mi, storage: local}]
+  manifests: [mixed.yaml]
+  backup: {store: vault, every: 24h}

@@ -1,11 +1,13 @@
 //! PostgreSQL, with its data and its WAL on two volumes, is backed up from snapshots while pgbench writes. Then its cluster is lost.
 //!
-//! In reading order: [`fleet`] (clusters and store), [`bank`] (load and checks), [`repository`] (plain restic), [`adopted`] (a second tenant).
+//! In reading order: [`fleet`] (clusters and store), [`bank`] (load and checks), [`repository`] (plain restic), [`adopted`] and
+//! [`mid_move`] (other tenants).
 
 mod fleet;
 mod bank;
 mod repository;
 mod adopted;
+mod mid_move;
 
 use std::process::Command;
 
@@ -49,12 +51,12 @@ async fn place(fleet: &Fleet) -> Result<Repository> {
     fleet.run("cordon target")?;
     fleet.run("place acme --owner acme --class bank@1.0.0 --wait")?;
     fleet.run("uncordon target")?;
-    until_backed_up(fleet).await
+    until_backed_up(fleet, "acme").await
 }
 
-async fn until_backed_up(fleet: &Fleet) -> Result<Repository> {
+async fn until_backed_up(fleet: &Fleet, tenant: &str) -> Result<Repository> {
     let name = until("the tenant has its first backup", || async {
-        let status = fleet.json("get tenant acme")?["status"]["backup"].take();
+        let status = fleet.json(&format!("get tenant {tenant}"))?["status"]["backup"].take();
         ensure!(status["newest"].is_object(), "{status}");
         status["repository"].as_str().map(str::to_owned).context("the tenant has no repository")
     })

@@ -21,6 +21,10 @@ const ABANDONED_AFTER: Millis = Millis::from_secs(24 * 3600);
 pub trait TenantData: Send {
     /// Lists what the tenant has. A lost volume or secret is an error unless it `may_be_damaged`.
     async fn read(&mut self, may_be_damaged: bool) -> Result<Contents, Failed>;
+    /// Makes the volumes of an unfinished copy the tenant's own, if the cluster tells them apart. Returns true if it may have found any.
+    async fn take_unfinished_copy(&mut self) -> Result<bool, Failed> {
+        Ok(false)
+    }
     /// Makes the listed volumes readable. If the tenant may write, as `Live` says, uses its hook and snapshots. Returns what that achieves.
     async fn hold(&mut self, consistency: Consistency) -> Result<Consistency, Failed>;
     /// Ends the hook after the files were read.
@@ -143,9 +147,10 @@ impl Session {
         Ok(declared)
     }
 
-    /// Whether the volumes have only what a restore has written.
-    pub(crate) async fn has_begun_to_write(&mut self, id: Revision) -> Result<bool, Failed> {
-        self.data.swap_note(None).await.map(|note| note.starts_with("writing") || note == format!("written {id}"))
+    /// Whether the cluster has volumes with other data than a restore has written. `has_volumes` may lack those of an unfinished copy.
+    pub(crate) async fn finds_data(&mut self, id: Revision, has_volumes: bool) -> Result<bool, Failed> {
+        let note = self.data.swap_note(None).await?;
+        Ok(note != format!("written {id}") && (self.data.take_unfinished_copy().await? || has_volumes) && !note.starts_with("writing"))
     }
 
     async fn note(&mut self, old: &str, new: &str) -> Result<(), Failed> {

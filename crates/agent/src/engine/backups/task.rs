@@ -202,7 +202,7 @@ impl Task {
         // An orphan, or the unfinished copy of a move from the lost cluster, may have writes that the backup lacks.
         let has_volumes =
             self.seen.has_operator_claims || self.seen.volumes.values().any(|volume| matches!(volume, VolumeSeen::Present { .. }));
-        if is_failover && has_volumes && !session.has_begun_to_write(id).await? {
+        if is_failover && session.finds_data(id, has_volumes).await? {
             self.save(session).await?;
         }
         let mut given = session.write(id, point).await?.given;

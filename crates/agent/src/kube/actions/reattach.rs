@@ -6,7 +6,6 @@ use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, 
 use k8s_openapi::api::storage::v1::{CSINode, VolumeAttachment};
 use kube::api::{ListParams, Patch, PostParams};
 use kube::{Api, ResourceExt};
-use roadstead_core::model::intent::Refill;
 use roadstead_core::reconcile::{DiskSeen, sharers_of};
 use serde_json::json;
 use tokio::time::Instant;
@@ -126,8 +125,8 @@ impl TenantWork<'_> {
         let Some(claim) = self.live(&core_object("PersistentVolumeClaim", name)) else { return Ok(()) };
         let Extra::Claim { awaits_disk, volume, .. } = &claim.extra else { return Ok(()) };
         let is_original = copy_of.as_deref() == Some(&*claim.uid);
-        // A lost cluster never gives a disk up, but the tenant's own cluster may restore it.
-        let is_saved = self.desired.intent.refill == Some(Refill::Saved);
+        // A lost cluster never gives a disk up, and a restore saves what it overwrites.
+        let is_saved = self.desired.intent.refill.is_some();
         if *awaits_disk || (!is_original && !is_saved && self.read(|cluster| disks::is_shared(cluster, volume))) {
             return Err(Failed::Refused(format!(
                 "volume {name} has a disk that another cluster may use, so nothing is copied into it: abort the migration, and move again"

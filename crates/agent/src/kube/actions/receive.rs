@@ -49,6 +49,22 @@ impl TenantWork<'_> {
         if record == known { Ok(()) } else { self.write_record(&record).await }
     }
 
+    /// Records the claims that an earlier move or restore has created for the tenant. Returns whether any volume is recorded.
+    pub(crate) async fn record_unfinished_copy(&self) -> Result<bool, Failed> {
+        let known = self.read_record().await?;
+        let mut record = known.clone();
+        for volume in record.volumes.values_mut().filter(|volume| volume.uid.is_none()) {
+            let is_own =
+                |extra: &Extra| matches!(extra, Extra::Claim { tenant, awaits_disk: false, .. } if *tenant == Some(self.desired.intent.id));
+            volume.uid =
+                self.live(&core_object(CLAIM, &volume.claim)).filter(|claim| is_own(&claim.extra)).map(|claim| claim.uid.to_string());
+        }
+        if record != known {
+            self.write_record(&record).await?;
+        }
+        Ok(record.volumes.values().any(|volume| volume.uid.is_some()))
+    }
+
     /// Creates the missing claims. `storage` maps kinds of storage to StorageClasses.
     pub(crate) async fn receive_volumes(&self, volumes: &[MovingVolume], storage: &BTreeMap<String, String>) -> Result<(), Failed> {
         self.clear_way_for_operators(volumes).await?;

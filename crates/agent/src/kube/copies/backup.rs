@@ -102,7 +102,9 @@ impl Claims {
             intact?;
         }
         // A restore also saves a claim that has replaced a volume, unless that claim is not bound: it has no data, and may never mount.
-        claims.retain(|claim| is_bound(claim) || !is_in_the_way(&record, claim));
+        // A claim that waits for a disk gets it in the stage `Save`, but not in `Write`.
+        let is_replaced = if desired.intent.refill.is_some() { is_in_the_way } else { is_replacement };
+        claims.retain(|claim| is_bound(claim) || !is_replaced(&record, claim));
         let is_unrecorded =
             |claim: &&PersistentVolumeClaim| is_replacement(&record, claim) || of_operators.iter().any(|it| it.name == claim.name_any());
         let unrecorded = claims.iter().filter(is_unrecorded).cloned().collect();
@@ -223,6 +225,11 @@ impl TenantData for Claims {
                 .await?;
         }
         Ok(contents)
+    }
+
+    async fn take_unfinished_copy(&mut self) -> Result<bool, Failed> {
+        self.check_may_write().await?;
+        TenantWork::new(&self.pods.writer, &self.desired).record_unfinished_copy().await
     }
 
     async fn hold(&mut self, consistency: Consistency) -> Result<Consistency, Failed> {

@@ -115,7 +115,7 @@ fn running<'a>(cluster: &'a ClusterState, ns: &'a NamespaceState) -> Option<Stop
         (pod.deleting, is_known)
     };
     let (name, pod) = pods().min_by_key(|(name, pod)| (pod.ended, rank(name, pod)))?;
-    let is_bare = pod.owner.is_empty() && !pod.ended && rank(name, pod) == (false, false);
+    let is_bare = pod.owner.is_empty() && !pod.is_named_holder && !pod.ended && rank(name, pod) == (false, false);
     Some(if is_bare { StopBlocker::BarePod(name) } else { StopBlocker::Pod(name, &pod.owner, pod.deleting) })
 }
 
