@@ -97,6 +97,8 @@ async fn a_backup_brings_files_and_secrets_back_after_a_mistake_and_after_the_lo
     lose_cluster(&mut world).await?;
     fs::remove_dir_all(world.path("fleet/clusters").join(LOST))?;
     let plan = make_failover(&world, "anvils").await?;
+    // This clone needs the same password in the same cluster.
+    world.run(&["clone", "anvils", "early"])?;
     let apply = |key| ["plan", "apply", &plan, "--confirm-stopped", "--restore", "--recovery-key", key, "--watch"];
     says(&refusal(&world, &apply(&key).map(|word| if word == "--restore" { "--accept-loss" } else { word }))?, &["--restore"])?;
     world.run(&["backup", "key", &other_key])?;

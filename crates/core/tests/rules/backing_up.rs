@@ -78,6 +78,9 @@ fn a_restore_returns_to_the_version_of_its_backup_and_nothing_interrupts_its_wri
     assert_eq!(end_stage(&mut fleet, "a", None), Write, "the volumes are not recorded yet");
     fleet.report_facts("a", &[("data", 2)], None);
     assert_eq!(end_stage(&mut fleet, "a", None), Done);
+    let tenant = fleet.tenant("a");
+    let next = intent(&fleet.state, &tenant, id_of(&fleet, "c0")).unwrap().revision;
+    assert!(next >= fleet.state.revision(), "each further backup would be outdated at once");
     fleet.must(late);
     assert_eq!(fleet.state.backups_of(fleet.tenant("a").id).unwrap().newest, Some(point), "an earlier epoch has no say");
 }

@@ -71,7 +71,9 @@ fn notes_on_backups(state: &State, plan: &Plan) -> Vec<String> {
         .then(|| format!("backups of files that may have changed while they were read: {live}; check their databases afterwards"));
     let moving = points.iter().find(|(_, name)| state.tenant(name.as_str()).is_some_and(|it| state.migration_of(it.id).is_some()));
     let moving = moving.map(|(_, name)| {
-        format!("moving tenants such as {name} may have a newer copy than their backup; --restore saves that copy as `Replaced`")
+        format!(
+            "moving tenants such as {name} may have a newer copy than their backup; a copy that --restore overwrites is saved as `Replaced`"
+        )
     });
     let mut changed = points.iter().filter(|(point, name)| {
         let secrets = state.tenant(name.as_str()).and_then(|tenant| state.secrets_of(tenant.id));

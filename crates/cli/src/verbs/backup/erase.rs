@@ -42,7 +42,7 @@ pub(in crate::verbs) async fn erase(
             status.earlier.iter().for_each(|location| print_note!("warning: {location} is not erased"));
             let left = Failure::failed(format!("earlier backups of tenant/{name} may still be readable: {}", status.earlier.join(", ")));
             let hint =
-                format!("delete these folders, and check all others named {name}.*: the service knows none from before an earlier purge");
+                "delete these folders, and check all others with a tenant's name: the service knows none from before an earlier purge";
             return Ok((!status.earlier.is_empty()).then(|| left.hint(hint)));
         }
         if let Some(why) = status.erasure.map_or_else(|| Some("a request for a backup has ended the erasure".to_owned()), |it| it.error) {

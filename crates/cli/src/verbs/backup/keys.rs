@@ -17,6 +17,7 @@ use super::status_of;
 use crate::connection::Connection;
 use crate::failure::{BatchResult, Failure};
 use crate::output::{out, print_note};
+use crate::verbs::settling::read_tenants;
 
 /// Keeps the private key from being mistaken for the public one.
 const PREFIX: &str = "roadstead-recovery-key:";
@@ -143,7 +144,13 @@ impl Keys {
             let ids = cluster[..].try_into().ok().map(PublicKey).zip(roadstead_wire::values::tenant_id(&tenant.uid));
             let password = ids.and_then(|(key, id)| seal_password(key, id, &password).ok()).as_ref().map(wire_password);
             let request = v1::UnlockBackupsRequest { request_id: request_id(), tenant: tenant.name.clone(), password };
-            send!(client, &what, backup, unlock_backups, request)?;
+            // The cluster may have got the password meanwhile, from another agent or for a clone.
+            if let Err(refusal) = send!(client, &what, backup, unlock_backups, request) {
+                let now = read_tenants(client, &[tenant.name.clone()].into()).await?;
+                if now.iter().flat_map(|(_, tenant)| tenant).any(|tenant| status_of(tenant).locked_out.contains(&cluster)) {
+                    return Err(refusal.into());
+                }
+            }
         }
         Ok(())
     }

@@ -63,6 +63,9 @@ impl Recovery {
             let mut tenants = read_tenants(client, &self.open).await?;
             // The first tenants with a password take all turns of their agent.
             tenants.sort_by_key(|(_, tenant)| Reverse(tenant.as_ref().and_then(|it| it.spec.as_ref()).map(|spec| spec.priority)));
+            // Agents try again, so an error counts only when no other restore is at work.
+            let mut restores = tenants.iter().filter_map(|(_, tenant)| status_of(tenant.as_ref()?).restore);
+            let is_at_work = restores.any(|restore| is_open(&restore) && restore.error.is_empty());
             for (name, tenant) in tenants {
                 let Some(tenant) = tenant else {
                     self.open.remove(&name);
@@ -78,7 +81,7 @@ impl Recovery {
                 {
                     print_note!("tenant/{name} is blocked: {}", trouble.why);
                 }
-                if has_ended && !(is_open(&restore) && restore.error.is_empty()) {
+                if has_ended && !(is_open(&restore) && is_at_work) {
                     all.add(check(&name, &restore))?;
                     if let Some(backup) = restore.backup.as_ref().filter(|_| restore.stage() == v1::RestoreStage::Done) {
                         print_note!("tenant/{name} was restored from {}", phrase(backup));

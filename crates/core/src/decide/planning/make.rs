@@ -267,6 +267,9 @@ fn add_casualties(state: &State, plan: &mut Plan, lost: ClusterId, casualties: &
                 let lacking = volumes_without_copy(state, &tenant, other).map(|lacks| format!(", which lacks {lacks}"));
                 let hint = match keeps_disks_in(state, &tenant) {
                     Some(_) => ": the same disks, which need no backup; detach them from the lost machines",
+                    None if volume_plan(state, tenant.id).shares_disks() && replaces_copy(state, &tenant, other) => {
+                        ", once its disks are detached from the lost machines; --restore overwrites them"
+                    }
                     None if volume_plan(state, tenant.id).shares_disks() => ", once its disks are detached from the lost machines",
                     None if replaces_copy(state, &tenant, other) => "; with --restore, its backup replaces that copy",
                     None if has_backup => "; also with --restore, because its backup is older still",
@@ -289,6 +292,9 @@ fn add_casualties(state: &State, plan: &mut Plan, lost: ClusterId, casualties: &
             _ if let Some((_, other)) = place_without(state, lost, &tenant) => {
                 let other = state.cluster_name(other.cluster);
                 format!("if its loss is accepted, it gets its damaged copy in {other}, and stays stopped while a volume is missing there")
+            }
+            _ if has_backup && migration::half_written(state, &tenant).is_some() => {
+                "its copy is unfinished; with --restore, it gets its backup".to_owned()
             }
             _ if let Some(other) = migration::half_written(state, &tenant) => {
                 let other = state.cluster_name(other);

@@ -28,7 +28,7 @@ fn revision(state: &State, tenant: &Tenant, record: &Backups) -> Revision {
     let secrets = state.secrets_of(tenant.id).into_iter().flat_map(|secrets| secrets.given.values()).map(|secret| secret.version);
     // New backups must outrank those whose revisions a restore of the service has forgotten.
     let restored = Revision { incarnation: state.incarnation(), index: 0 };
-    secrets.fold(tenant.changed.max(record.requested).max(restored), Ord::max)
+    secrets.chain([tenant.changed, record.requested, state.class_set_at(tenant.id)]).fold(restored, Ord::max)
 }
 
 /// Why no backup of a tenant is made at present.
