@@ -3,7 +3,7 @@
 //! Agents call restic through `restic.sh`, which holds or slows a call down until the test has caused its fault.
 
 use std::fs;
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{FileExt, symlink};
 use std::path::PathBuf;
 use std::process::Command;
 
@@ -182,6 +182,28 @@ async fn a_full_store_fails_backups_until_it_has_room() -> Result<()> {
     disk.fill()?;
     fs::remove_file(fleet.path("store/room"))?;
     fails_until_repaired(&fleet, &saved, "no space left", || disk.free()).await
+}
+
+#[tokio::test]
+async fn a_file_with_scattered_holes_is_restored_into_a_volume_that_is_smaller() -> Result<()> {
+    if let Err(why) = SmallDisk::possible()? {
+        return not_run("a restore into a small volume", &why);
+    }
+    let fleet = Fleet::start(1).await?;
+    let (noise, volume) = (begin_backups(&fleet).await?, fleet.volume(SOURCE)?);
+    fleet.run(&["hibernate", "acme", "--wait"])?;
+    let marker = fs::read(volume.join(".roadstead-volume"))?;
+    let _disk = SmallDisk::mount(&volume, 2)?;
+    fs::write(volume.join(".roadstead-volume"), marker)?;
+    let file = fs::File::create(volume.join("sparse"))?;
+    (0..24).zip(noise.chunks(4000)).try_for_each(move |(number, data)| file.write_all_at(data, number << 20))?;
+    fs::hard_link(volume.join("sparse"), volume.join("twin"))?;
+    let saved = fs::read(volume.join("sparse"))?;
+    fleet.run(&BACK_UP)?;
+    fs::write(volume.join("sparse"), "")?;
+    fleet.run(&["restore", "acme", "--accept-loss", "--wait"])?;
+    assert!(["sparse", "twin"].iter().all(|name| fs::read(volume.join(name)).is_ok_and(|found| found == saved)));
+    Ok(())
 }
 
 #[tokio::test]

@@ -11,10 +11,8 @@ use serde_json::{Value, json};
 
 use super::format::{Files, MANIFEST, Snapshot};
 use super::restic::{DISCARD, Error, LOCKED, NO_REPOSITORY, Repository, Restic, WRONG_PASSWORD};
+use super::unpack::{empty, unpack};
 use crate::failed::Failed;
-use crate::folders::{VOLUME_FILE, make_writable, mount_inside, remove};
-
-const NO_LABELS: &str = "--exclude-xattr=security.selinux";
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Job {
@@ -96,11 +94,11 @@ impl Job {
                     &restic.run(&["dump", "--no-lock", "--host", MANIFEST, "latest", MANIFEST], &[]).await?,
                 )?);
             }
-            Self::Verify(snapshot) => drop(
-                restic
-                    .run(&["restore", "--no-lock", "--no-cache", "--verify", "--sparse", NO_LABELS, "--target=trial", "--", snapshot], &[])
-                    .await?,
-            ),
+            Self::Verify(snapshot) => {
+                let folder = &restic.folder.join("trial");
+                fs::create_dir_all(folder)?;
+                unpack(&Restic { folder, ..*restic }, snapshot, &["--no-cache", "--verify"]).await?;
+            }
             Self::Erase { must_exist } => match erase(restic).await {
                 // An earlier attempt has changed the password.
                 Err(error) if error.code == Some(WRONG_PASSWORD) || error.code == Some(NO_REPOSITORY) && !must_exist => {}
@@ -165,10 +163,9 @@ async fn erase(restic: &Restic<'_>) -> Result<(), Error> {
 
 async fn fill(restic: &Restic<'_>, files: &Files) -> Result<(), Error> {
     let (folder, [owner, group, mode]) = (restic.folder.to_owned(), files.top);
-    let folder = tokio::task::spawn_blocking(move || empty(&folder).map(|()| folder)).await??;
-    if let Some(snapshot) = &files.snapshot {
-        let own = format!("--exclude=/{VOLUME_FILE}");
-        restic.run(&["restore", "--no-lock", "--sparse", NO_LABELS, &own, "--target=.", "--", snapshot], &[]).await?;
+    match &files.snapshot {
+        Some(snapshot) => unpack(restic, snapshot, &[]).await?,
+        None => empty(&folder).await?,
     }
     let finish = move || -> io::Result<()> {
         let (opened, top) = (File::open(&folder)?, fs::metadata(&folder)?);
@@ -179,13 +176,4 @@ async fn fill(restic: &Restic<'_>, files: &Files) -> Result<(), Error> {
         Ok(rustix::fs::syncfs(opened)?)
     };
     Ok(tokio::task::spawn_blocking(finish).await??)
-}
-
-/// The volume may have no room for the old and the new files together.
-fn empty(volume: &Path) -> io::Result<()> {
-    if let Some(mount) = mount_inside(volume) {
-        return Err(io::Error::other(format!("another file system is mounted at {mount}, and would be emptied; unmount it")));
-    }
-    make_writable(volume)?;
-    fs::read_dir(volume)?.try_for_each(|entry| entry.and_then(|it| if it.file_name() == VOLUME_FILE { Ok(()) } else { remove(&it.path()) }))
 }

@@ -95,6 +95,10 @@ impl Error {
     pub(super) fn of(why: impl Into<String>) -> Self {
         Self { code: None, usable: None, why: why.into() }
     }
+
+    pub(super) fn lacks_room(&self) -> bool {
+        ["no space left on device", "disk quota exceeded"].iter().any(|text| self.why.contains(text))
+    }
 }
 
 impl From<Error> for Failed {
@@ -169,6 +173,17 @@ impl Restic<'_> {
         };
         let usable = (status.code() == Some(INCOMPLETE) && !has_gaps.load(Ordering::Relaxed)).then_some(output);
         Err(Error { code: status.code(), usable, why })
+    }
+
+    /// Passes the output on unchanged, for a command without a lock.
+    pub(super) async fn run_into(&self, arguments: &[&str], output: io::PipeWriter) -> Result<(), Error> {
+        let (mut command, _files) = self.command()?;
+        let ended = command.args(arguments).stdout(output).kill_on_drop(true).spawn()?.wait_with_output().await?;
+        if ended.status.success() {
+            Ok(())
+        } else {
+            Err(Error::of(format!("restic {} ({}): {}", arguments[0], ended.status, messages(&ended.stderr))))
+        }
     }
 
     /// Like [`Self::run`], for a command that takes a lock. `unlock` removes only locks that their processes have stopped renewing.
