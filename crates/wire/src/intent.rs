@@ -46,6 +46,8 @@ pub fn intent(wire: &v1::TenantIntent) -> Result<TenantIntent, Unknown> {
         restore: RestoreGuard {
             awaits_reports: wire.awaits_reports,
             class_set_at: wire.class_set_at.as_ref().and_then(revision).unwrap_or_default(),
+            has_unlisted_data: wire.volumes.is_empty()
+                && wire.backup.as_ref().and_then(crate::backup_agents::intent).is_some_and(|backup| backup.record.proves_data()),
         },
         vacated: vacated(&wire.vacated),
         secrets: wire.secrets.as_ref().map(secrets).transpose()?.unwrap_or_default(),

@@ -99,9 +99,18 @@ pub struct RestoreGuard {
     pub awaits_reports: bool,
     /// The entry that last changed the tenant's class or version; the oldest revision if no change is recorded.
     pub class_set_at: Revision,
+    /// Whether only its backup shows that the tenant has data, as in the claims of an operator. Agents derive this from the backup's record.
+    pub has_unlisted_data: bool,
 }
 
 impl TenantIntent {
+    /// Whether the tenant runs in this cluster, or would run here if it were started.
+    #[must_use]
+    pub fn is_serving(&self) -> bool {
+        let is_own_side = self.copy.as_ref().is_none_or(|copy| (copy.side == Side::Target) == copy.stage.is_switched());
+        is_own_side && matches!(self.role, Role::Run | Role::Stopped)
+    }
+
     /// The class with its version, as in `shop@2.0.0`.
     #[must_use]
     pub fn class_version(&self) -> String {

@@ -42,6 +42,7 @@ pub enum Condition {
     /// No object and no volume of the tenant is left.
     Absent,
     /// A volume that existed is gone. The tenant stays stopped until an operator decides what to do.
+    /// For the claims of an operator, the name is the tenant's.
     VolumeLost(Name),
     /// A generated secret is gone, but data that depends on the secret may still exist. The secret is not generated again.
     SecretLost(Name),

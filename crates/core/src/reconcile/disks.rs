@@ -88,12 +88,10 @@ fn is_home(wanted: &TenantIntent) -> bool {
     wanted.copy.as_ref().is_none_or(|copy| copy.side == Side::Source || copy.stage.is_switched())
 }
 
-/// Whether the tenant runs in this cluster, or would run here if it were started. Only then may waiting claims get their disks without a
-/// final round, which is missing after `confirm-stopped` and `forget`.
+/// Whether waiting claims may get their disks without a final round, which is missing after `confirm-stopped` and `forget`.
 #[must_use]
 pub fn may_bind_disks(wanted: &TenantIntent) -> bool {
-    let is_serving = wanted.copy.as_ref().is_none_or(|copy| (copy.side == Side::Target) == copy.stage.is_switched());
-    is_serving && matches!(wanted.role, Role::Run | Role::Stopped)
+    wanted.is_serving()
 }
 
 impl DisksSeen {

@@ -44,6 +44,8 @@ pub(super) fn step(wanted: &TenantIntent, seen: &TenantSeen) -> Step {
             })
         }
         NamespaceSeen::Ours(_) if finds_unfinished_copy(wanted, seen) => idle(Condition::Blocked(UNFINISHED_COPY.to_owned())),
+        // In a new namespace, an operator would start an empty database.
+        NamespaceSeen::None if wanted.restore.has_unlisted_data && wanted.is_serving() => idle(Condition::VolumeLost(wanted.name.clone())),
         // The aborted migration has created nothing here.
         NamespaceSeen::Ours(_) if finds_orphan(wanted, seen) && wanted.role == Role::Absent => idle(Condition::Absent),
         NamespaceSeen::Ours(_) if finds_orphan(wanted, seen) => {

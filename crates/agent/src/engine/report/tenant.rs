@@ -230,6 +230,10 @@ fn trouble(status: &TenantStatus<'_>, cluster: &str, accepted: Option<&Trouble>,
         Condition::Progressing(why) if has_crashed_in_target(status) => Some(waits.paced(id, (TroubleKind::Waits, why), accepted, now)),
         Condition::Progressing(why) => waits.waiting(id, why, accepted, now),
         Condition::Late(why) => Some(waits.paced(id, (TroubleKind::Blocked, why), accepted, now)),
+        Condition::VolumeLost(_) if status.intent.restore.has_unlisted_data => Some((
+            TroubleKind::VolumeLost,
+            "its namespace is gone with its data: the tenant stays stopped; run `roadstead restore`".to_owned(),
+        )),
         Condition::VolumeLost(name) => Some((TroubleKind::VolumeLost, volume_lost(name))),
         Condition::SecretLost(name) => Some((TroubleKind::SecretLost, secret_lost(name))),
         Condition::HeldBack => Some((TroubleKind::HeldBack, held_back(cluster))),
@@ -255,7 +259,8 @@ fn has_crashed_in_target(TenantStatus { intent, seen, .. }: &TenantStatus<'_>) -
 
 /// Whether the namespace with the tenant's volumes is being deleted, or was replaced. Other copies of the volumes must then be kept.
 fn has_lost_namespace(TenantStatus { intent, seen, .. }: &TenantStatus<'_>) -> bool {
-    let had_volumes = intent.role != Role::Absent && intent.volumes.iter().any(|volume| volume.uid.is_some());
+    let had_volumes = intent.role != Role::Absent && intent.volumes.iter().any(|volume| volume.uid.is_some())
+        || intent.restore.has_unlisted_data && intent.is_serving();
     had_volumes && matches!(seen.namespace, NamespaceSeen::Foreign(_) | NamespaceSeen::Terminating(_))
 }
 

@@ -2,6 +2,8 @@
 
 use roadstead_api::v1;
 use roadstead_client::{Client, request_id, send};
+use roadstead_core::model::TenantId;
+use roadstead_wire::values::{revision, tenant_id};
 
 use super::{READ_EVERY, status_of};
 use crate::failure::{Exit, Failure};
@@ -29,10 +31,17 @@ pub(in crate::verbs) async fn erase(
         Exit::NotFound => failure.hint(format!("if it was purged, delete the folders {name}.* in its store")),
         _ => failure,
     })?;
-    if status_of(&client.tenant(name, false).await?).origin.is_some() {
+    let tenant = client.tenant(name, false).await?;
+    if status_of(&tenant).origin.is_some() {
         return Err(Failure::failed(format!("tenant/{name} has no backups of its own yet")).hint("purge it without --erase"));
     }
-    send!(client, &what, backup, erase_backups, v1::EraseBackupsRequest { request_id: request_id(), tenant: name.to_owned(), dry_run })?;
+    let request = v1::EraseBackupsRequest { request_id: request_id(), tenant: name.to_owned(), dry_run };
+    let now = send!(client, &what, backup, erase_backups, request)?.revision.as_ref().and_then(revision).unwrap_or_default();
+    if tenant_id(&tenant.uid) < Some(TenantId::new(now.incarnation, 0)) {
+        print_note!(
+            "warning: a restore of the service may have forgotten repositories of tenant/{name}: check the folders {name}.* in all stores"
+        );
+    }
     let next = "the tenant is not deleted: run this command again";
     loop {
         let status = status_of(&client.tenant(name, false).await?);

@@ -211,3 +211,13 @@ fn an_adopted_namespace_that_has_lost_its_label_does_not_count_as_deleted() {
     absent.volumes[0].uid = Some(VolumeUid(1));
     assert!(matches!(step(&absent, &seen).condition, Condition::Blocked(_)));
 }
+
+#[test]
+fn only_a_restore_creates_the_lost_namespace_of_an_operators_data_again() {
+    for role in [Role::Run, Role::Stopped, Role::Receive] {
+        let mut tenant = TenantIntent { volumes: Vec::new(), ..wanted(1, 1, role) };
+        tenant.restore.has_unlisted_data = true;
+        let is_lost = step(&tenant, &nothing()) == Step { actions: vec![], condition: Condition::VolumeLost(tenant.name.clone()) };
+        assert_eq!(is_lost, role != Role::Receive, "{role:?}");
+    }
+}

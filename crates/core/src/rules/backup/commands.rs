@@ -37,6 +37,9 @@ pub(crate) fn check_backup(state: &State, command: &BackupCommand) -> Result<(),
             refuse(name, why_paused(state, &tenant).or(is_locked(state, &tenant).then_some(LOCKED)))?;
             let is_silent = tenant.phase.binding().and_then(|it| state.cluster_by_id(it.cluster)).is_some_and(|cluster| cluster.silent);
             refuse(name, is_silent.then_some("its cluster is silent"))?;
+            let stores = state.backups_of(tenant.id).and_then(|it| it.repository.as_ref()).zip(state.backup_policy(&tenant.spec));
+            let is_changing = stores.is_some_and(|(old, new)| old.store != new.store) && state.level() >= FeatureLevel::SURVIVING_DISKS;
+            refuse(name, is_changing.then_some("its new store has no backup yet"))?;
             refuse(name, state.recovery_point(tenant.id).is_none().then_some("it has no backups"))
         }
         BackupCommand::Erase(name) => check_erase(state, &find_tenant(state, name)?),
