@@ -185,7 +185,7 @@ async fn a_full_store_fails_backups_until_it_has_room() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_file_with_scattered_holes_is_restored_into_a_volume_that_is_smaller() -> Result<()> {
+async fn files_with_scattered_holes_are_restored_into_a_volume_that_is_smaller() -> Result<()> {
     if let Err(why) = SmallDisk::possible()? {
         return not_run("a restore into a small volume", &why);
     }
@@ -197,6 +197,10 @@ async fn a_file_with_scattered_holes_is_restored_into_a_volume_that_is_smaller()
     fs::write(volume.join(".roadstead-volume"), marker)?;
     let file = fs::File::create(volume.join("sparse"))?;
     (0..24).zip(noise.chunks(4000)).try_for_each(move |(number, data)| file.write_all_at(data, number << 20))?;
+    for number in 0..8 {
+        let small = fs::File::create(volume.join(format!("small-{number}")))?;
+        [0, 500_000].into_iter().try_for_each(|offset| small.write_all_at(b"x", offset))?;
+    }
     fs::hard_link(volume.join("sparse"), volume.join("twin"))?;
     let saved = fs::read(volume.join("sparse"))?;
     fleet.run(&BACK_UP)?;

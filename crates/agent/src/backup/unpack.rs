@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::io::{self, Read};
+use std::io::{self, ErrorKind, Read};
 use std::os::unix::fs::FileExt;
 use std::path::{Component, Path, PathBuf};
 
@@ -14,18 +14,15 @@ use crate::folders::{VOLUME_FILE, make_writable, mount_inside, remove};
 
 /// The smallest hole.
 const BLOCK: [u8; 4096] = [0; 4096];
-/// The holes of a smaller file are not worth a run of restic.
-const MIN_SPARSE_BYTES: u64 = 1 << 20;
 
-/// A file in the output of `restic ls`. Other entries have no size.
+/// An entry of `restic ls`.
 #[derive(Deserialize)]
 struct Listed {
     path: PathBuf,
-    size: u64,
     inode: u64,
 }
 
-/// restic fills the holes between scattered data. If the files do not fit because of that, the large ones are written first, with all their
+/// restic fills the holes between scattered data. If the files do not fit because of that, they are written first, with all their
 /// holes. restic then checks their content, and leaves it as it is.
 pub(super) async fn unpack(restic: &Restic<'_>, snapshot: &str, flags: &[&str]) -> Result<(), Error> {
     let own = format!("--exclude=/{VOLUME_FILE}");
@@ -36,26 +33,38 @@ pub(super) async fn unpack(restic: &Restic<'_>, snapshot: &str, flags: &[&str]) 
         Err(error) if error.lacks_room() => empty(restic.folder).await?,
         result => return result.map(drop),
     }
-    let (listed, mut inodes) = (restic.run(&["ls", "--no-lock", "--", snapshot], &[]).await?, BTreeSet::new());
-    let mut files: Vec<Listed> = listed.split(|byte| *byte == b'\n').filter_map(|line| serde_json::from_slice(line).ok()).collect();
-    files.retain(|file| file.size >= MIN_SPARSE_BYTES && inodes.insert(file.inode));
-    for file in files {
-        write_sparse(restic, snapshot, &file.path).await?;
+    let (mut skipped, folder, (reader, writer)) = (later_links(restic, snapshot).await?, restic.folder.to_owned(), io::pipe()?);
+    skipped.insert(VOLUME_FILE.into());
+    let written = spawn_blocking(move || write_sparse(reader, &folder, &skipped));
+    let dumped = restic.run_into(&["dump", "--no-lock", "--archive=tar", "--", snapshot, "/"], writer).await;
+    // Each side's failure also ends the other side.
+    match written.await? {
+        Err(error) if error.raw_os_error().is_some() || dumped.is_ok() => return Err(error.into()),
+        _ => dumped?,
     }
     restic.run(&restore, &[]).await.map(drop)
 }
 
-/// Leaves a file to restic if the list does not have its exact name.
-async fn write_sparse(restic: &Restic<'_>, snapshot: &str, path: &Path) -> Result<(), Error> {
-    let name = path.to_str().filter(|name| !name.contains(char::REPLACEMENT_CHARACTER));
-    let below = path.strip_prefix("/").ok().filter(|below| below.components().all(|part| matches!(part, Component::Normal(_))));
-    let Some((name, target)) = name.zip(below.map(|below| restic.folder.join(below))) else { return Ok(()) };
-    fs::create_dir_all(target.parent().unwrap_or(restic.folder))?;
-    let (file, (reader, writer)) = (File::create_new(target)?, io::pipe()?);
-    let copy = spawn_blocking(move || copy_sparse(reader, &file));
-    let dumped = restic.run_into(&["dump", "--no-lock", "--", snapshot, name], writer).await;
-    copy.await??;
-    dumped
+/// All hard links but the first of each file. An archive of restic has the content for each of them.
+async fn later_links(restic: &Restic<'_>, snapshot: &str) -> Result<BTreeSet<PathBuf>, Error> {
+    let (listed, mut inodes) = (restic.run(&["ls", "--no-lock", "--", snapshot], &[]).await?, BTreeSet::new());
+    let entries = listed.split(|byte| *byte == b'\n').filter_map(|line| serde_json::from_slice::<Listed>(line).ok());
+    Ok(entries.filter(|entry| !inodes.insert(entry.inode)).map(|entry| entry.path.components().skip(1).collect()).collect())
+}
+
+/// Creates only regular files and their folders, so no link can lead out of the empty `folder`.
+fn write_sparse(mut archive: impl Read, folder: &Path, skipped: &BTreeSet<PathBuf>) -> io::Result<()> {
+    for entry in tar::Archive::new(&mut archive).entries()? {
+        let entry = entry?;
+        let path = entry.path()?.into_owned();
+        let is_below = path.components().all(|part| matches!(part, Component::Normal(_)));
+        if entry.header().entry_type().is_file() && is_below && !skipped.contains(&path) {
+            let target = folder.join(path);
+            fs::create_dir_all(target.parent().unwrap_or(folder))?;
+            copy_sparse(entry, &File::create_new(target)?)?;
+        }
+    }
+    io::copy(&mut archive, &mut io::sink()).map(drop)
 }
 
 fn copy_sparse(mut from: impl Read, to: &File) -> io::Result<()> {
@@ -77,9 +86,29 @@ pub(super) async fn empty(volume: &Path) -> io::Result<()> {
         if let Some(mount) = mount_inside(&volume) {
             return Err(io::Error::other(format!("another file system is mounted at {mount}, and would be emptied; unmount it")));
         }
-        make_writable(&volume)?;
+        // The removal also reaches entries whose paths are too long.
+        make_writable(&volume).or_else(|error| if error.kind() == ErrorKind::InvalidFilename { Ok(()) } else { Err(error) })?;
         fs::read_dir(&volume)?
             .try_for_each(|entry| entry.and_then(|it| if it.file_name() == VOLUME_FILE { Ok(()) } else { remove(&it.path()) }))
     })
     .await?
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_tree_that_is_deeper_than_the_longest_path_is_removed() {
+        let volume = tempfile::tempdir().unwrap();
+        let [tree, outer] = ["tree", "outer"].map(|name| volume.path().join(name));
+        fs::create_dir(&tree).unwrap();
+        for _ in 0..25 {
+            fs::create_dir(&outer).unwrap();
+            fs::rename(&tree, outer.join("d".repeat(200))).unwrap();
+            fs::rename(&outer, &tree).unwrap();
+        }
+        empty(volume.path()).await.unwrap();
+        assert!(!tree.exists());
+    }
 }

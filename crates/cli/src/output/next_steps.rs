@@ -34,6 +34,9 @@ fn for_tenant(tenant: &v1::Tenant) -> String {
             "correct what `status.trouble.why` names. The agent retries by itself, at least every five minutes.".to_owned()
         }
         Some(v1::trouble::Kind::VolumeLost) if let Some(next) = with_old_volumes(name, status) => next,
+        Some(v1::trouble::Kind::VolumeLost) if status.backup.as_ref().is_some_and(|backup| backup.newest.is_some()) => {
+            format!("save newer data from running pods or its PersistentVolume, then restore its backup:\n  roadstead restore {name}")
+        }
         Some(v1::trouble::Kind::VolumeLost) => format!(
             "save the volume's data from running pods, its PersistentVolume or a backup: Roadstead creates no empty volume in its place. \
              Restore the data into a new tenant, and only then delete this tenant:\n  roadstead delete tenant {name} --purge"

@@ -170,6 +170,7 @@ fn is_namespace_absent(cluster: &ClusterState, desired: &DesiredTenant, namespac
     let intent = &desired.intent;
     let is_reported = match intent.role {
         Role::Absent | Role::Stopped => true,
+        Role::Run if intent.restore.has_unlisted_data => true,
         Role::Run | Role::Hold | Role::Receive => intent.volumes.iter().any(|volume| volume.uid.is_some()),
     };
     if !is_reported {

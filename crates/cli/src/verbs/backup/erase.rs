@@ -1,5 +1,7 @@
 //! `delete --purge --erase`. The backups go first, because the service forgets their password together with the tenant.
 
+use std::collections::BTreeSet;
+
 use roadstead_api::v1;
 use roadstead_client::{Client, request_id, send};
 use roadstead_core::model::TenantId;
@@ -68,7 +70,7 @@ pub(in crate::verbs) fn kept_backups(tenant: &v1::Tenant) -> Option<String> {
 }
 
 pub(in crate::verbs) fn warn_of_orphans(tenant: &v1::Tenant) {
-    for cluster in status_of(tenant).lost_in {
+    for cluster in BTreeSet::from_iter(status_of(tenant).lost_in) {
         print_note!(
             "warning: cluster/{cluster} may have volumes of tenant/{} from before a failover: delete that orphan by hand",
             tenant.name
