@@ -129,9 +129,13 @@ async fn forget_the_failover(world: &World, service: &str, key: &str) -> Result<
     world.run_with_input(&["secret", "set", "anvils", "smtp", "--from-file", "password=-"], "given").map(drop)
 }
 
+fn with_further_volume() -> String {
+    include_str!("backups.yaml").replace("1.0.0", "2.0.0").replace("volumes: [", "volumes: [{name: more, size: 1Gi}, ")
+}
+
 /// Gives the tenant a class version with another volume, and returns a new file in that volume.
 async fn add_volume(world: &World) -> Result<PathBuf> {
-    world.apply(&include_str!("backups.yaml").replace("1.0.0", "2.0.0").replace("volumes: [", "volumes: [{name: more, size: 1Gi}, "))?;
+    world.apply(&with_further_volume())?;
     world.apply(&world.get("tenant", "anvils")?.to_string().replace("1.0.0", "2.0.0"))?;
     let file = world.volume("anvils")?.context("no volume")?.with_file_name("more").join("orders");
     until("the volume exists", async || Ok(fs::write(&file, LATER)?)).await?;
@@ -185,6 +189,9 @@ async fn a_backup_with_a_hook_gives_a_clone_and_a_new_fleet_the_data_until_it_is
     let (mut store, key) = (world.get("store", "local")?, world.path("fleet/recovery.key").display().to_string());
     store["metadata"] = json!({"name": "found"});
     other.apply(&store.to_string())?;
+    // Tenants could not change from this version to that of the backup.
+    other.apply(&with_further_volume())?;
+    other.run(&["place", "later", "--owner", "acme", "--class", "saved@2.0.0"])?;
     for outcome in ["created", "unchanged"] {
         says(&other.watch(&["restore", "anvils", "--recovery-key", &key])?, &[outcome])?;
     }
@@ -193,7 +200,8 @@ async fn a_backup_with_a_hook_gives_a_clone_and_a_new_fleet_the_data_until_it_is
     other.watch(&["delete", "tenant", "anvils", "--purge", "--watch"])?;
     let rehearse = ["restore", "anvils", "--recovery-key", &key, "--dry-run"];
     other.watch(&rehearse)?;
-    other.run(&["delete", "class", "saved@1.0.0"])?;
+    other.watch(&["delete", "tenant", "later", "--purge", "--watch"])?;
+    other.run(&["delete", "class", "saved@1.0.0", "saved@2.0.0"])?;
     other.apply(include_str!("backups.yaml"))?;
     says(&refusal(&other, &rehearse)?, &["the class of its backup"])?;
 

@@ -72,7 +72,9 @@ pub(super) fn request(change: &Change, mode: ApplyOptions) -> Result<Request, Fa
             return Err(Failure::new(Exit::Conflict, message).hint("use a new spec.version; tenants of the old version do not change"));
         }
         // The newest version may be one of the same input. The check of the input has compared the class with the version that was newest before.
-        Object::Class(class) => Request::PutClass(v1::PutClassRequest { request_id, class: Some(*class), dry_run, skip_newest: true }),
+        Object::Class(class) => {
+            Request::PutClass(v1::PutClassRequest { request_id, class: Some(*class), dry_run, skip_newest: true, from_backup: false })
+        }
         Object::Cluster(cluster) => {
             Request::PutCluster(v1::PutClusterRequest { request_id, cluster: Some(*cluster), expected_revision, dry_run })
         }

@@ -56,7 +56,7 @@ impl Run {
     /// Creates the class and the tenant. Returns the tenant's namespace.
     async fn place(&self) -> Result<String, String> {
         let class = Some(self.moving_class()?.to_wire(OWNER));
-        let request = v1::PutClassRequest { request_id: request_id(), class, dry_run: false, skip_newest: true };
+        let request = v1::PutClassRequest { request_id: request_id(), class, dry_run: false, skip_newest: true, from_backup: false };
         send!(self.service, "create the class", fleet, put_class, request).map_err(text)?;
         let spec = |cluster: Option<&str>| {
             let constraints = json!({"cluster": cluster, "tolerations": [{}]});

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
+use roadstead_api::v1;
 use roadstead_class::{Class, Finding, Schema};
 use roadstead_core::model::{ClassVersion, Kind, TenantSpec};
 use roadstead_core::state::State;
@@ -13,18 +14,35 @@ use super::context::Context;
 /// The most existing versions of a class that a new version is compared with, newest first.
 const MAX_COMPARED: usize = 16;
 
-/// Refuses a class version that cannot be rendered, or that existing tenants could not change to. The new version is compared with the latest version
-/// (unless `skip_newest` is set) and with every version in use.
+/// The versions from which tenants must be able to change to a new one.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Compared {
+    Nothing,
+    InUse,
+    InUseAndLatest,
+}
+
+impl From<&v1::PutClassRequest> for Compared {
+    fn from(request: &v1::PutClassRequest) -> Self {
+        match (request.from_backup, request.skip_newest) {
+            (true, _) => Self::Nothing,
+            (false, true) => Self::InUse,
+            (false, false) => Self::InUseAndLatest,
+        }
+    }
+}
+
+/// Refuses a class version that cannot be rendered, or that existing tenants could not change to.
 ///
 /// # Errors
 /// `INVALID_ARGUMENT` with every finding.
-pub(super) async fn check_class(context: &Context, version: &ClassVersion, skip_newest: bool) -> Result<(), ApiError> {
+pub(super) async fn check_class(context: &Context, version: &ClassVersion, with: Compared) -> Result<(), ApiError> {
     let (state, version) = (context.state(false).await?, version.clone());
-    context.heavy(move || check_class_in(&state, &version, skip_newest)).await
+    context.heavy(move || check_class_in(&state, &version, with)).await
 }
 
 /// Like [`check_class`], with the versions in `state`.
-pub(super) fn check_class_in(state: &State, version: &ClassVersion, skip_newest: bool) -> Result<(), ApiError> {
+pub(super) fn check_class_in(state: &State, version: &ClassVersion, with: Compared) -> Result<(), ApiError> {
     let name = version.name.as_str();
     let existing = state.class(name, &version.version);
     // Accept a version that is already stored with identical content, even if it fails checks that a later release has added.
@@ -36,9 +54,10 @@ pub(super) fn check_class_in(state: &State, version: &ClassVersion, skip_newest:
     if !found.is_empty() {
         return Err(findings(found));
     }
-    let mut others: Vec<_> = state.classes().filter(|other| existing.is_none() && other.name == version.name).collect();
+    let mut others: Vec<_> =
+        state.classes().filter(|other| existing.is_none() && with != Compared::Nothing && other.name == version.name).collect();
     others.sort_by_key(|other| Reverse(other.created));
-    let latest = others.first().filter(|_| !skip_newest).map(|other| other.created);
+    let latest = others.first().filter(|_| with == Compared::InUseAndLatest).map(|other| other.created);
     let compared = others.into_iter().filter(|other| Some(other.created) == latest || state.class_use(name, &other.version) > 0);
     let mut found = Vec::new();
     // Skip existing versions that cannot be parsed: their errors are no reason to refuse the new version.

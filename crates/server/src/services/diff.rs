@@ -15,7 +15,7 @@ use roadstead_wire::{class, tenant};
 use tonic::Code;
 use uuid::Uuid;
 
-use super::class_checks::{check_class, check_values, check_values_with};
+use super::class_checks::{Compared, check_class, check_values, check_values_with};
 use super::context::Context;
 use super::dry_run;
 use crate::agent_questions::QuestionError;
@@ -37,7 +37,7 @@ pub(super) async fn diff(context: &Context, access: &Access, message: v1::DiffTe
     match &class {
         None => check_values(context, &spec).await?,
         Some(class) => {
-            check_class(context, class, false).await?;
+            check_class(context, class, Compared::InUseAndLatest).await?;
             if message.spec.is_none() {
                 (spec.class, spec.version) = (class.name.clone(), class.version.clone());
             }

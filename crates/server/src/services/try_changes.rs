@@ -70,7 +70,7 @@ impl DryRun {
             Proposed::PutPool(message) => self.submit(Check::all(|check| fleet_requests::put_pool(check, message, &self.copy.state))?.1),
             Proposed::PutClass(message) => {
                 let class = Check::all(|check| class::class(check, message.class.as_ref()))?;
-                check_class_in(&self.copy.state, &class, message.skip_newest)?;
+                check_class_in(&self.copy.state, &class, message.into())?;
                 self.submit(Ask::PutClass { class: Box::new(class) })
             }
             Proposed::PutCluster(message) => {

@@ -92,7 +92,7 @@ impl Gone<'_> {
         let Found { store, repository, backup, saved: Saved { tenant, class, secrets } } = self.find(name, repositories).await?;
         let has_class = client.class(&class.name, &class.version, false).await.is_ok();
         // The service refuses this if it has another class with that version, which might not find the data.
-        let request = v1::PutClassRequest { request_id: request_id(), class: Some(class), dry_run, skip_newest: true };
+        let request = v1::PutClassRequest { request_id: request_id(), class: Some(class), dry_run, skip_newest: true, from_backup: true };
         send!(client, &format!("{what} with the class of its backup"), fleet, put_class, request)?;
         let (spec, original) = (tenant.spec, String::new());
         let line = format!("tenant/{name} of {} created from {}", spec.as_ref().map_or("", |spec| &spec.owner), phrase(&backup));
