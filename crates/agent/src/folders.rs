@@ -56,10 +56,12 @@ fn clear_flags(path: &Path) -> io::Result<()> {
 pub(crate) fn make_writable(top: &Path) -> io::Result<()> {
     let mut folders = vec![top.to_owned()];
     while let Some(folder) = folders.pop() {
-        let metadata = fs::symlink_metadata(&folder)?;
-        if !metadata.is_dir() {
-            continue;
-        }
+        let metadata = match fs::symlink_metadata(&folder) {
+            Ok(metadata) if metadata.is_dir() => metadata,
+            // The removal also reaches entries whose paths are too long.
+            Err(error) if error.kind() != io::ErrorKind::InvalidFilename => return Err(error),
+            Ok(_) | Err(_) => continue,
+        };
         clear_flags(&folder)?;
         if metadata.permissions().mode() & OWNER_ALL != OWNER_ALL {
             fs::set_permissions(&folder, Permissions::from_mode(OWNER_ALL))?;

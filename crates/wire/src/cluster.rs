@@ -213,8 +213,8 @@ pub fn orphan_warning(cluster: &str, orphans: u32) -> Option<String> {
     let (count, them) = if orphans == 1 { ("1 orphan".to_owned(), "it") } else { (format!("{orphans} orphans"), "them") };
     (orphans > 0).then(|| {
         format!(
-            "cluster {cluster} has {count} that may still run, and the service neither moves nor stops orphans; find {them} in the \
-             agent's log under `orphaned tenants found`, save the data that you need, and delete {them} by hand, which also ends \
+            "cluster {cluster} has {count} that may still run, and the service moves no orphans, and stops only those of a failover; \
+             find {them} in the agent's log under `orphaned tenants found`, save the data that you need, and delete {them} by hand, which also ends \
              any forwarding from this cluster"
         )
     })

@@ -46,8 +46,7 @@ pub fn intent(wire: &v1::TenantIntent) -> Result<TenantIntent, Unknown> {
         restore: RestoreGuard {
             awaits_reports: wire.awaits_reports,
             class_set_at: wire.class_set_at.as_ref().and_then(revision).unwrap_or_default(),
-            has_unlisted_data: wire.volumes.is_empty()
-                && wire.backup.as_ref().and_then(crate::backup_agents::intent).is_some_and(|backup| backup.record.proves_data()),
+            has_unlisted_data: wire.has_unlisted_data,
         },
         vacated: vacated(&wire.vacated),
         secrets: wire.secrets.as_ref().map(secrets).transpose()?.unwrap_or_default(),
@@ -86,6 +85,7 @@ pub fn wire_intent(intent: &TenantIntent) -> v1::TenantIntent {
         deny_egress: intent.deny_egress,
         refill: intent.refill.map(|refill| refill == Refill::Saved),
         replaces_orphan: intent.refill == Some(Refill::Outdated),
+        has_unlisted_data: intent.restore.has_unlisted_data,
         removal_agreed: intent.removal_approved,
         awaits_reports: intent.restore.awaits_reports,
         class_set_at: Some(intent.restore.class_set_at).filter(|revision| *revision != Default::default()).map(wire_revision),

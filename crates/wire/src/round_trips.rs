@@ -73,6 +73,7 @@ fn an_intent_stays_the_same() {
         adoption: None,
         refill: None,
         replaces_orphan: false,
+        has_unlisted_data: true,
         deny_egress: false,
         uid: TENANT_UID.into(),
         epoch: revision(2),

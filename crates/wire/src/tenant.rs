@@ -148,7 +148,7 @@ pub fn wire(tenant: &Tenant, facts: Option<&TenantFacts>, cluster_name: &dyn Fn(
             volumes: facts
                 .into_iter()
                 .flat_map(|facts| &facts.volumes)
-                .filter(|(_, uid)| *uid != VolumeUid::LOST)
+                .filter(|(_, uid)| ![VolumeUid::LOST, VolumeUid::OPERATED].contains(uid))
                 .map(|(name, uid)| wire_volume(name, *uid))
                 .collect(),
             r#move: match &tenant.phase {

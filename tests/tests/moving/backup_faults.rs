@@ -202,11 +202,12 @@ async fn files_with_scattered_holes_are_restored_into_a_volume_that_is_smaller()
         [0, 500_000].into_iter().try_for_each(|offset| small.write_all_at(b"x", offset))?;
     }
     fs::hard_link(volume.join("sparse"), volume.join("twin"))?;
-    let saved = fs::read(volume.join("sparse"))?;
+    let files = || ["sparse", "twin", "small-0", "small-7"].map(|name| fs::read(volume.join(name)).unwrap());
+    let saved = files();
     fleet.run(&BACK_UP)?;
     fs::write(volume.join("sparse"), "")?;
     fleet.run(&["restore", "acme", "--accept-loss", "--wait"])?;
-    assert!(["sparse", "twin"].iter().all(|name| fs::read(volume.join(name)).is_ok_and(|found| found == saved)));
+    ensure!(files() == saved, "the restored files differ");
     Ok(())
 }
 
@@ -253,6 +254,21 @@ async fn a_move_during_a_backup_loses_nothing_and_backups_go_on_in_the_target() 
     fleet.run(&BACK_UP)?;
     assert_eq!(last_saved(&fleet, "new")?, TARGET.as_bytes());
     Ok(())
+}
+
+#[tokio::test]
+async fn a_volume_that_is_lost_in_the_soak_time_is_restored_and_the_old_copy_stays() -> Result<()> {
+    let fleet = Fleet::start(1).await?;
+    let before = begin_backups(&fleet).await?;
+    fleet.run(&["hibernate", "acme", "--wait"])?;
+    fleet.run(&["move", "acme", "--to", TARGET, "--wait"])?;
+    fs::write(fleet.volume(TARGET)?.join("noise"), "latest")?;
+    until("the target has the password", async || fleet.run(&BACK_UP)).await?;
+    fs::remove_dir_all(fleet.volume(TARGET)?)?;
+    until("the loss is known", async || says(&fleet.run(&["describe", "tenant", "acme"])?, &["Or restore its backup"])).await?;
+    fleet.run(&["restore", "acme", "--accept-loss", "--wait"])?;
+    has_noise(&fleet, TARGET, b"latest")?;
+    has_noise(&fleet, SOURCE, &before)
 }
 
 async fn fail_over(fleet: &Fleet, lost: &str, survivor: &str) -> Result<()> {

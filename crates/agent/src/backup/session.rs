@@ -130,9 +130,9 @@ impl Session {
 
     /// Overwrites the tenant's volumes and generated secrets, unless the restore with this id has done so. An earlier agent may have
     /// reported that already, and the tenant would start in the middle of a second attempt.
-    pub(crate) async fn write(&mut self, id: Revision, point: &Point) -> Result<Declared, Failed> {
+    pub(crate) async fn write(&mut self, id: Revision, epoch: Epoch, point: &Point) -> Result<Declared, Failed> {
         let Manifest { declared, contents, files, .. } = self.manifest(point).await?;
-        let (writing, written) = (format!("writing {:x}", rand::random::<u64>()), format!("written {id}"));
+        let (writing, written) = (format!("writing {epoch} {:x}", rand::random::<u64>()), format!("written {id}"));
         let found = self.data.swap_note(None).await?;
         if found != written {
             self.note(&found, &writing).await?;
@@ -148,9 +148,14 @@ impl Session {
     }
 
     /// Whether the cluster has volumes with other data than a restore has written. `has_volumes` may lack those of an unfinished copy.
-    pub(crate) async fn finds_data(&mut self, id: Revision, has_volumes: bool) -> Result<bool, Failed> {
+    pub(crate) async fn finds_data(&mut self, id: Revision, epoch: Epoch, has_volumes: bool) -> Result<bool, Failed> {
         let note = self.data.swap_note(None).await?;
-        Ok(note != format!("written {id}") && (self.data.take_unfinished_copy().await? || has_volumes) && !note.starts_with("writing"))
+        Ok(note != format!("written {id}") && (self.data.take_unfinished_copy().await? || has_volumes) && !is_writing(&note, epoch))
+    }
+
+    /// Whether a restore has begun to overwrite the volumes in this epoch, and has not ended.
+    pub(crate) async fn is_half_written(&mut self, epoch: Epoch) -> Result<bool, Failed> {
+        Ok(is_writing(&self.data.swap_note(None).await?, epoch))
     }
 
     async fn note(&mut self, old: &str, new: &str) -> Result<(), Failed> {
@@ -186,4 +191,9 @@ impl Session {
             None => self.run::<Manifest>(None, Job::Manifest(backup_tag(point))).await?.intact(),
         }
     }
+}
+
+/// The note of an earlier epoch does not count: another cluster may have written to a shared disk since.
+fn is_writing(note: &str, epoch: Epoch) -> bool {
+    note.starts_with(&format!("writing {epoch} "))
 }

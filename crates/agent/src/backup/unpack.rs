@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::io::{self, ErrorKind, Read};
+use std::io::{self, Read};
 use std::os::unix::fs::FileExt;
 use std::path::{Component, Path, PathBuf};
 
@@ -36,7 +36,7 @@ pub(super) async fn unpack(restic: &Restic<'_>, snapshot: &str, flags: &[&str]) 
     let (mut skipped, folder, (reader, writer)) = (later_links(restic, snapshot).await?, restic.folder.to_owned(), io::pipe()?);
     skipped.insert(VOLUME_FILE.into());
     let written = spawn_blocking(move || write_sparse(reader, &folder, &skipped));
-    let dumped = restic.run_into(&["dump", "--no-lock", "--archive=tar", "--", snapshot, "/"], writer).await;
+    let dumped = restic.run_into(&["dump", "--no-lock", "--no-cache", "--archive=tar", "--", snapshot, "/"], writer).await;
     // Each side's failure also ends the other side.
     match written.await? {
         Err(error) if error.raw_os_error().is_some() || dumped.is_ok() => return Err(error.into()),
@@ -86,8 +86,7 @@ pub(super) async fn empty(volume: &Path) -> io::Result<()> {
         if let Some(mount) = mount_inside(&volume) {
             return Err(io::Error::other(format!("another file system is mounted at {mount}, and would be emptied; unmount it")));
         }
-        // The removal also reaches entries whose paths are too long.
-        make_writable(&volume).or_else(|error| if error.kind() == ErrorKind::InvalidFilename { Ok(()) } else { Err(error) })?;
+        make_writable(&volume)?;
         fs::read_dir(&volume)?
             .try_for_each(|entry| entry.and_then(|it| if it.file_name() == VOLUME_FILE { Ok(()) } else { remove(&it.path()) }))
     })

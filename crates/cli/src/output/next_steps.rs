@@ -64,9 +64,11 @@ fn with_old_volumes(name: &str, status: &v1::TenantStatus) -> Option<String> {
     let newest = status.old_copies.iter().rfind(|copy| !copy.deleting).map(|copy| &copy.cluster);
     let cluster = switched.map(|it| &it.source).or(newest)?;
     let when = if switched.is_some() { "" } else { " That works once no other move is in progress, and the old cluster has room." };
+    let backup = status.backup.as_ref().and_then(|backup| backup.newest.as_ref());
+    let or = backup.map(|_| format!("\nOr restore its backup, which may be newer:\n  roadstead restore {name}")).unwrap_or_default();
     Some(format!(
         "cluster {cluster} has an old copy, which a purge would delete. Unless that copy has lost a volume too, the tenant can start with \
-         it, and loses what it wrote since it left {cluster}.{when}\n  roadstead describe migration {name}\n  roadstead migration revert {name}"
+         it, and loses what it wrote since it left {cluster}.{when}\n  roadstead describe migration {name}\n  roadstead migration revert {name}{or}"
     ))
 }
 

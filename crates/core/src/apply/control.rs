@@ -46,6 +46,9 @@ impl Applier<'_> {
                 self.switch_without_copy(tenant, moving, after, record);
             }
             Control::Revert => {
+                if self.state.level() >= FeatureLevel::RESTORES_AFTER_MOVES {
+                    self.pin_backups(tenant.id);
+                }
                 let after = Moving { is_return: true, ..moving.switched_back(revision) };
                 self.switch_without_copy(tenant, moving, after, record.reversed(true, self.state));
             }

@@ -16,11 +16,18 @@ impl Applier<'_> {
                 let wants_newest = open.wants_newest && open.point == *point;
                 self.change_restore(id, |open| (open.point, open.wants_newest, open.error) = (point.clone(), wants_newest, String::new()));
             }
-            Some(open) if open.point == *point => {}
+            Some(open) if open.point == *point => {
+                if !open.error.is_empty() && self.state.level() >= FeatureLevel::RESTORES_AFTER_MOVES {
+                    self.change_restore(id, |open| open.error.clear());
+                }
+            }
             // The volumes have only a part of the other backup.
             Some(open) if open.stage == RestoreStage::Write => self.write_instead(id, point),
             Some(_) | None if tenant.phase.binding().is_none() => self.begin_restore(id, point.clone(), RestoreStage::Write),
-            Some(_) | None => self.begin_restore(id, point.clone(), RestoreStage::Check),
+            Some(_) | None => {
+                self.settle_for_restore(tenant);
+                self.begin_restore(id, point.clone(), RestoreStage::Check);
+            }
         }
     }
 

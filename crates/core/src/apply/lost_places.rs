@@ -5,6 +5,7 @@ use super::applier::Applier;
 use crate::model::backup::{LostPlace, RestoreStage};
 use crate::model::{Binding, ClusterId, DataClaim, Epoch, FeatureLevel, ObservedPhase, Phase, Tenant, TenantId};
 use crate::rules::backup::replaces_copy;
+use crate::rules::migration::is_running;
 use crate::state::{State, clusters_of};
 
 /// How many of a tenant's lost clusters are remembered.
@@ -56,9 +57,7 @@ impl Applier<'_> {
 
     /// Records the place of the service's backup as lost, if the tenant may still run there.
     pub(super) fn find_failover(&mut self, tenant: &Tenant, claim: &DataClaim) {
-        let runs =
-            matches!(tenant.phase, Phase::Bound { running: true, .. }) || matches!(tenant.phase, Phase::Moving(it) if it.is_running());
-        if let Some(left) = left_without_handover(self.state, tenant, claim).filter(|_| runs) {
+        if let Some(left) = left_without_handover(self.state, tenant, claim).filter(|_| is_running(&tenant.phase)) {
             self.find_lost_place(tenant.id, left.cluster, left.epoch);
         }
     }

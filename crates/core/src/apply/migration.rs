@@ -91,7 +91,7 @@ impl Applier<'_> {
         }
         let (mut moving, mut record) = migration_of(self.state, &tenant).ok_or(Rejection::Stale)?;
         if step == Step::Finish && record.id == migration && leaves_forwarder(self.state, &tenant) {
-            self.leave_forwarder(tenant, &moving);
+            self.end_with_old_copy(tenant, &moving);
             return Ok(self.done());
         }
         if step == Step::Return && moving.stage == Stage::Soak && self.state.level() >= FeatureLevel::LATE_STARTS {

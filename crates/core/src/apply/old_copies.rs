@@ -5,7 +5,7 @@ use crate::model::migration::{Deletion, Migration, MoveOptions, Moving, OldCopy,
 use crate::model::shared_storage::{Reattachment, Way};
 use crate::model::{Binding, ClusterId, EventKind, ObservedPhase, ObservedTenant, Phase, Rejection, Revision, Tenant, TenantFacts};
 use crate::rules::migration::{
-    broken_source, fallback, is_half_written, migration_of, needed_copy, old_copy_ending, old_copy_wait, source_as_old_copy,
+    broken_source, fallback, has_lost_data, is_half_written, migration_of, needed_copy, old_copy_ending, old_copy_wait, source_as_old_copy,
 };
 use crate::rules::shared_storage::vacated_of;
 
@@ -30,8 +30,8 @@ impl Applier<'_> {
         event
     }
 
-    /// Ends a migration whose source only forwards.
-    pub(super) fn leave_forwarder(&mut self, mut tenant: Tenant, moving: &Moving) {
+    /// Ends a migration whose source stays, as an old copy or only to forward.
+    pub(super) fn end_with_old_copy(&mut self, mut tenant: Tenant, moving: &Moving) {
         let left = self.leave_source_behind(&mut tenant);
         self.keep_tenant(tenant, left.into_iter().chain([EventKind::MoveEnded { cluster: moving.target.cluster }]));
     }
@@ -78,6 +78,20 @@ impl Applier<'_> {
         let moving = Moving { stage: Stage::Soak, target_seen, ..Moving::begin(source, false, target) };
         self.keep_tenant(Tenant { phase: Phase::Moving(moving), ..tenant }, Some(event_of(&copy, OldCopyEvent::Needed)));
         Ok(self.done())
+    }
+
+    /// Ends the migration of a tenant that is about to be restored. If the tenant has lost data, its old copies may have more of it than the
+    /// backup, so their soak times begin again.
+    pub(super) fn settle_for_restore(&mut self, tenant: &Tenant) {
+        if let Phase::Moving(moving) = tenant.phase {
+            self.end_with_old_copy(tenant.clone(), &moving);
+        }
+        let is_needed = |it: &Tenant| has_lost_data(self.state, it.id) && it.old_copies.iter().any(|copy| !copy.is_being_deleted());
+        if let Some(mut tenant) = self.state.tenant_by_id(tenant.id).filter(is_needed) {
+            let kept = tenant.old_copies.iter_mut().filter(|copy| !copy.is_being_deleted());
+            kept.for_each(|copy| copy.until = copy.until.max(self.state.time().after(copy.soak)));
+            self.keep_tenant(tenant, None);
+        }
     }
 
     /// Ends the soak times of all old copies. Returns the stored tenant.

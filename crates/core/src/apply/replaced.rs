@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::model::backup::Backups;
 use crate::model::{Desired, FeatureLevel, Tenant, TenantSpec};
 use crate::rules::migration::loses_volume_if_stopped;
 use crate::rules::rollout::failed_versions;
@@ -19,6 +20,27 @@ pub fn take_over(backup: &mut State, replaced: &State) {
     }
     if replaced.level().min(backup.level()) >= FeatureLevel::SURVIVING_DISKS {
         keep_lost_places(backup, replaced);
+    }
+    if replaced.level().min(backup.level()) >= FeatureLevel::RESTORES_AFTER_MOVES {
+        keep_repositories_of_successors(backup, replaced);
+    }
+}
+
+/// Lets an erasure name the repositories that a tenant has begun under another UID, after its return from a purge.
+fn keep_repositories_of_successors(backup: &mut State, replaced: &State) {
+    let location = |state: &State, record: &Backups| {
+        record.repository.as_ref().and_then(|it| Some(state.backup_store(&it.store)?.spec.location_of(&it.name)))
+    };
+    for (id, now) in replaced.records.backups.iter().filter(|(_, now)| now.extras.origin.is_none()) {
+        if let Some(later) = replaced.tenant_by_id(*id)
+            && let Some(before) = backup.tenant(later.spec.name.as_str()).filter(|it| it.id != *id && it.spec.owner == later.spec.owner)
+            && let Some(mut record) = backup.backups_of(before.id).cloned()
+        {
+            let known = Vec::from_iter(location(backup, &record).into_iter().chain(record.extras.earlier.clone()));
+            let found = location(replaced, now).into_iter().chain(now.extras.earlier.clone());
+            record.extras.earlier.splice(0..0, found.filter(|it| !known.contains(it)));
+            backup.records.backups.insert(before.id, record);
+        }
     }
 }
 

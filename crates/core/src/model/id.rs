@@ -162,6 +162,8 @@ pub struct VolumeUid(pub u128);
 impl VolumeUid {
     /// Replaces the UID of a detached volume that is gone, or is being deleted. No claim has this UID.
     pub const LOST: Self = Self(u128::MAX);
+    /// Stands for all claims of an operator, which replaces them as it likes. No claim has this UID.
+    pub const OPERATED: Self = Self(u128::MAX - 1);
 }
 
 impl std::str::FromStr for VolumeUid {

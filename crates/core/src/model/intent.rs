@@ -99,7 +99,7 @@ pub struct RestoreGuard {
     pub awaits_reports: bool,
     /// The entry that last changed the tenant's class or version; the oldest revision if no change is recorded.
     pub class_set_at: Revision,
-    /// Whether only its backup shows that the tenant has data, as in the claims of an operator. Agents derive this from the backup's record.
+    /// Whether the tenant has data in this cluster, and all of it is in the claims of an operator.
     pub has_unlisted_data: bool,
 }
 

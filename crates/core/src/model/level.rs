@@ -189,9 +189,13 @@ impl FeatureLevel {
     /// tenant does not stop. A restore is refused beside an orphan with the tenant's name, and counts as a change of the class version.
     /// A restore of the service keeps the lost places, and finds others in the reports. A failover ends the moves into its cluster.
     pub const SURVIVING_DISKS: Self = Self(22);
+
+    /// A tenant is restored in its soak time and beside old copies. A revert pins its backups, and a repeated request ends a restore's error.
+    /// A restore of the service keeps track of the repositories of a tenant that has returned from a purge.
+    pub const RESTORES_AFTER_MOVES: Self = Self(23);
 }
 
 /// The level of the first release.
 pub const FIRST_LEVEL: FeatureLevel = FeatureLevel(1);
 /// The highest level that this version understands.
-pub const SUPPORTED_LEVEL: FeatureLevel = FeatureLevel(22);
+pub const SUPPORTED_LEVEL: FeatureLevel = FeatureLevel(23);

@@ -80,7 +80,7 @@ pub fn of_tenant(state: &State, tenant: &Tenant, cluster: ClusterId) -> Option<T
         restore: RestoreGuard {
             awaits_reports: is_uncertain && role == Role::Run,
             class_set_at: if old_copy.is_some() { Revision::default() } else { state.class_set_at(tenant.id) },
-            has_unlisted_data: false,
+            has_unlisted_data: volumes.is_empty() && known.iter().any(|(_, uid)| *uid == VolumeUid::OPERATED),
         },
     })
 }

@@ -4,7 +4,9 @@ use super::plan_fleet::*;
 use crate::common::backups::*;
 use crate::common::*;
 use roadstead_core::model::backup::RestoreStage::{Aborted, Done, Save, Write};
-use roadstead_core::model::backup::{BackupCommand, CANNOT_SAVE, Cause, Consistency, FINDS_OWN_VOLUMES, News, Point, Repository};
+use roadstead_core::model::backup::{
+    BackupCommand, CANNOT_SAVE, Cause, Consistency, FINDS_OWN_VOLUMES, NewTenant, News, Point, Repository, Source,
+};
 use roadstead_core::model::migration::{MoveOptions, Stage};
 use roadstead_core::model::orphans::OrphansReport;
 use roadstead_core::model::plan::{PlanControl, Purpose};
@@ -16,6 +18,7 @@ use roadstead_core::reconcile::TenantSeen;
 use roadstead_core::reconcile::backup::{expired, failed_stop};
 use roadstead_core::rules::backup::{intent, trouble};
 use roadstead_core::rules::intent::{for_cluster, of_superseded};
+use roadstead_core::rules::migration::{OldCopyWait, old_copy_wait};
 
 /// In `c0`, the tenant `a` has a backup, and `bare` has none.
 fn saved() -> (Fleet, Point) {
@@ -372,4 +375,48 @@ fn a_restored_service_stops_the_orphan_of_a_failover_and_never_deletes_it() {
             assert!(!still_runs || of_superseded(&restored.state, &restored.tenant("a"), lost, orphan.epoch).is_some(), "{stage:?} {case}");
         }
     }
+}
+
+#[test]
+fn a_restore_in_the_soak_time_keeps_the_old_copy_and_a_failover_does_not_undo_it() {
+    for trouble in [None, Some((TroubleKind::SecretLost, "gone"))] {
+        let mut fleet = arriving(Stage::PreCopy);
+        let point = record_of(&fleet, "a").newest.unwrap();
+        fleet.refused(restore(&point));
+        carry(&mut fleet, "a", Stage::Soak);
+        fleet.report_facts("a", &[("data", 2)], trouble);
+        fleet.must(restore(&point));
+        for next in [Save, Write, Done] {
+            act(&mut fleet);
+            let tenant = fleet.tenant("a");
+            assert_eq!(old_copy_wait(&fleet.state, &tenant, &tenant.old_copies[0], Timestamp(u64::MAX)), Some(OldCopyWait::Restore));
+            fleet.report_facts("a", &[("data", 3)], None);
+            assert_eq!((stage_of(&fleet, "a"), end_stage(&mut fleet, "a", None)), (None, next));
+        }
+        fail_over(&mut fleet);
+        assert_eq!((home_of(&fleet, "a").as_str(), restore_of(&fleet, "a").stage), ("c1", Save));
+    }
+}
+
+#[test]
+fn a_repeated_request_ends_the_error_of_the_last_attempt() {
+    let (mut fleet, point) = saved();
+    fleet.must(restore(&point));
+    assert_eq!([None, None, Some("full")].map(|error| end_stage(&mut fleet, "a", error)), [Save, Write, Write]);
+    fleet.must(restore(&point));
+    assert_eq!(restore_of(&fleet, "a").error, "");
+}
+
+#[test]
+fn a_restore_of_the_service_keeps_track_of_a_repository_under_a_later_uid() {
+    let (mut restored, mut later) = (saved().0.state, fleet_with(&[("bare", "c0"), ("other", "c0")]));
+    let (point, source) = (add_tenant(&mut later, "original", "c0"), Source::Tenant(name("original")));
+    later.must(ask(BackupCommand::Create(Box::new(NewTenant { source, spec: spec("a"), point }))));
+    act(&mut later);
+    later.report_facts("a", &[("data", 2)], None);
+    end_stage(&mut later, "a", None);
+    later.must(news(&later, "a", News::Repository(Repository { store: name("vault"), name: "a.2".to_owned(), copies: Vec::new() })));
+    roadstead_core::apply::take_over(&mut restored, &later.state);
+    let earlier = &restored.backups_of(restored.tenant("a").unwrap().id).unwrap().extras.earlier;
+    assert!(matches!(&earlier[..], [only] if only.ends_with("/a.2")), "{earlier:?}");
 }

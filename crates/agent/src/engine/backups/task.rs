@@ -140,6 +140,13 @@ impl Task {
     }
 
     async fn save(&self, session: &mut Session) -> Result<(), Failed> {
+        // A restore that the service has forgotten has saved the data.
+        if let NamespaceSeen::Ours(epoch) = self.seen.namespace
+            && epoch > self.tenant.intent.epoch
+            && session.is_half_written(epoch).await?
+        {
+            return Ok(());
+        }
         let mut point = self.point(Cause::Replaced, Consistency::Stopped);
         let left_out = session.back_up(&mut point, self.declared.clone(), &self.backup.record).await?;
         // With another class version, such a claim may count as an operator's, which a restore overwrites or deletes.
@@ -202,10 +209,10 @@ impl Task {
         // An orphan, or the unfinished copy of a move from the lost cluster, may have writes that the backup lacks.
         let has_volumes =
             self.seen.has_operator_claims || self.seen.volumes.values().any(|volume| matches!(volume, VolumeSeen::Present { .. }));
-        if is_failover && session.finds_data(id, has_volumes).await? {
+        if is_failover && session.finds_data(id, intent.epoch, has_volumes).await? {
             self.save(session).await?;
         }
-        let mut given = session.write(id, point).await?.given;
+        let mut given = session.write(id, intent.epoch, point).await?.given;
         let resealed = intent.secrets.given.iter().filter(|secret| secret.sealed.is_none()).filter_map(|secret| {
             let (version, values) = given.remove(secret.name.as_str())?;
             let values = SecretValues::new(values.into_iter().map(|(key, value)| (key, value.0)).collect()).ok()?;

@@ -28,6 +28,8 @@ const REPORT_REASON_EVERY: Millis = Millis::from_secs(10);
 const REPORT_RESTART_FOR: Millis = Millis::from_secs(5);
 /// The longest reason in a shortened report, in bytes.
 const MAX_SHORT_WHY_BYTES: usize = 32;
+/// The name under which [`VolumeUid::OPERATED`] is reported.
+const OPERATED_VOLUME: &str = "roadstead-operated";
 
 /// The report of one tenant.
 #[derive(Clone, Debug, PartialEq)]
@@ -232,7 +234,7 @@ fn trouble(status: &TenantStatus<'_>, cluster: &str, accepted: Option<&Trouble>,
         Condition::Late(why) => Some(waits.paced(id, (TroubleKind::Blocked, why), accepted, now)),
         Condition::VolumeLost(_) if status.intent.restore.has_unlisted_data => Some((
             TroubleKind::VolumeLost,
-            "its namespace is gone with its data: the tenant stays stopped; run `roadstead restore`".to_owned(),
+            "its namespace is gone with its data: the tenant stays stopped; run `roadstead restore`, or purge it".to_owned(),
         )),
         Condition::VolumeLost(name) => Some((TroubleKind::VolumeLost, volume_lost(name))),
         Condition::SecretLost(name) => Some((TroubleKind::SecretLost, secret_lost(name))),
@@ -311,6 +313,9 @@ fn volumes(intent: &TenantIntent, seen: &TenantSeen) -> Vec<(Name, VolumeUid)> {
         VolumeSeen::NeverCreated | VolumeSeen::Lost => None,
     };
     let mut volumes: Vec<_> = seen.volumes.iter().filter_map(|(name, volume)| Some((name.clone(), uid_of(name, volume)?))).collect();
+    if intent.volumes.is_empty() && seen.has_operator_claims {
+        volumes.extend(Name::new(OPERATED_VOLUME).map(|name| (name, VolumeUid::OPERATED)));
+    }
     if volumes.len() > MAX_VOLUMES {
         volumes.sort_by_key(|(name, _)| intent.is_detached(name.as_str()));
         volumes.truncate(MAX_VOLUMES);

@@ -33,6 +33,11 @@ impl TenantWork<'_> {
         if object.annotations().contains_key(ANNOTATION) { self.set_note(id, None).await } else { Ok(()) }
     }
 
+    pub(super) async fn drop_note_of_zero(&self, id: &ObjectId) -> Result<(), Failed> {
+        let noted = self.get(id).await?.as_ref().and_then(spec_before_stop);
+        if noted.is_some_and(|noted| noted["spec"]["replicas"] == 0) { self.set_note(id, None).await } else { Ok(()) }
+    }
+
     async fn set_note(&self, id: &ObjectId, note: Option<String>) -> Result<(), Failed> {
         let (_, api) = self.writer.api(id, &self.namespace)?;
         let patch = Patch::Merge(json!({"metadata": {"annotations": {ANNOTATION: note}}}));

@@ -1,5 +1,6 @@
 //! Applies a part's objects as rendered.
 
+use kube::ResourceExt;
 use kube::api::Patch;
 use roadstead_class::{Manifest, ObjectId, Rendered};
 use roadstead_core::reconcile::Part;
@@ -9,7 +10,7 @@ use super::work::TenantWork;
 use crate::interpreter::Failed;
 use crate::kube::drift::Drift;
 use crate::kube::errors;
-use crate::kube::object::managed_fields::{KUBECTL, MANAGER, STOP_MANAGER, has_stop_fields};
+use crate::kube::object::managed_fields::{KUBECTL, MANAGER, STOP_MANAGER, has_stop_fields, shares_stopped_replicas};
 use crate::kube::object::rolling_update::Replace;
 use crate::kube::object::strategy::ended_rolling_update;
 use crate::kube::object::{READ_BY_ANNOTATION, version};
@@ -160,6 +161,10 @@ impl TenantWork<'_> {
         let may_take = |other: &str| takes_all || self.writer.may_take(other) || other.starts_with(KUBECTL) && self.has_ever_matched();
         let mut object = self.writer.apply_taking(&manifest.id, &self.namespace, &body, MANAGER, may_take).await?;
         if is_held && has_stop_fields(object.metadata.managed_fields.as_deref().unwrap_or_default()) {
+            // Whoever had scaled the workload to zero before the stop shares that field, which would therefore stay.
+            if body["spec"]["replicas"].is_null() && shares_stopped_replicas(object.managed_fields()) {
+                self.merge(&manifest.id, json!({"spec": {"replicas": null}})).await?;
+            }
             // An empty apply releases the fields that kept the object scaled down.
             let nothing =
                 json!({ "apiVersion": manifest.id.api_version, "kind": manifest.id.kind, "metadata": { "name": manifest.id.name } });

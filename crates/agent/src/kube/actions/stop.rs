@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use roadstead_class::{ObjectId, Rendered, StopStep};
+use roadstead_class::{ObjectId, Rendered, StopStep, scales};
 use roadstead_core::model::Role;
 use roadstead_core::model::intent::{TenantIntent, VolumeIntent};
 use roadstead_core::reconcile::{Action, Part, TenantSeen, VolumeSeen};
@@ -151,6 +151,16 @@ impl TenantWork<'_> {
             self.delete_operated().await?;
         }
         self.delete_pods(self.pods_to_delete()).await
+    }
+
+    /// Lets the next start scale up the workloads that were scaled to zero by hand, as people do before a restore or a failover.
+    pub(crate) async fn take_over_stop(&self) -> Result<(), Failed> {
+        self.record_match(Part::Workloads, None).await?;
+        for (id, live) in self.existing(Part::Workloads).iter().filter(|(id, _)| scales(&id.kind)) {
+            self.stop_object(id, live).await?;
+            self.drop_note_of_zero(id).await?;
+        }
+        Ok(())
     }
 
     /// Scales down the old workloads that are in the way of the rendered ones. Returns whether one of their pods still has a volume.

@@ -260,6 +260,7 @@ impl TenantData for Claims {
         let (all, secrets): (Vec<MovingVolume>, SecretData) =
             parsed.map_err(|_| Failed::Refused("this is no backup of a Kubernetes cluster".to_owned()))?;
         self.check_may_write().await?;
+        TenantWork::new(&self.pods.writer, &self.desired).take_over_stop().await?;
         self.delete_replacements(&all).await?;
         TenantWork::new(&self.pods.writer, &self.desired).forget_lost(&all).await?;
         let later = self.later_volumes(contents).await?;

@@ -146,3 +146,9 @@ pub(crate) fn is_kept_by_stop(entries: &[ManagedFieldsEntry], field: &str) -> bo
 pub(crate) fn has_stop_fields(entries: &[ManagedFieldsEntry]) -> bool {
     entries.iter().any(|entry| entry.manager.as_deref() == Some(STOP_MANAGER))
 }
+
+/// Whether [`STOP_MANAGER`] and another manager have both set the replicas to zero.
+pub(crate) fn shares_stopped_replicas(entries: &[ManagedFieldsEntry]) -> bool {
+    let mut owners = entries.iter().filter(|entry| entry.fields_v1.as_ref().is_some_and(|it| it.0["f:spec"].get("f:replicas").is_some()));
+    owners.clone().count() > 1 && owners.any(|entry| entry.manager.as_deref() == Some(STOP_MANAGER))
+}

@@ -34,6 +34,8 @@ pub(super) struct Gone<'a> {
 struct Found {
     store: String,
     repository: String,
+    /// When the repository's oldest backup began.
+    since: (i64, i32),
     backup: v1::Backup,
     saved: Saved,
 }
@@ -89,7 +91,7 @@ impl Gone<'_> {
                     .hint("restore it without --recovery-key, or wait until it is purged")
             });
         }
-        let Found { store, repository, backup, saved: Saved { tenant, class, secrets } } = self.find(name, repositories).await?;
+        let Found { store, repository, backup, saved: Saved { tenant, class, secrets }, .. } = self.find(name, repositories).await?;
         let has_class = client.class(&class.name, &class.version, false).await.is_ok();
         // The service refuses this if it has another class with that version, which might not find the data.
         let request = v1::PutClassRequest { request_id: request_id(), class: Some(class), dry_run, skip_newest: true, from_backup: true };
@@ -129,7 +131,8 @@ impl Gone<'_> {
                 let location = format!("{}/{repository}", spec.location.trim_end_matches('/'));
                 let opened = Repository::of_environment(location, recover(repository, key).unwrap_or_default());
                 match self.read(opened).await {
-                    Ok(read) => found.extend(read.map(|(backup, saved)| Found {
+                    Ok(read) => found.extend(read.map(|(since, backup, saved)| Found {
+                        since,
                         store: store.to_owned(),
                         repository: repository.clone(),
                         backup,
@@ -143,24 +146,59 @@ impl Gone<'_> {
                     .hint("restic needs the store's credentials in the environment; to do without this repository, name only the others"));
             }
         }
-        let owners: BTreeSet<_> = found.iter().filter_map(|it| Some(&it.saved.tenant.spec.as_ref()?.owner)).collect();
-        if owners.len() > 1 {
-            let each: Vec<_> = found.iter().map(|it| format!("{} has {}", it.repository, phrase(&it.backup))).collect();
-            return Err(Failure::failed(format!("several owners had a tenant/{name}: {}", each.join("; "))).hint("name one repository"));
-        }
-        found.into_iter().max_by_key(|it| began(&it.backup)).ok_or_else(|| {
-            Failure::new(Exit::NotFound, format!("tenant/{name} has no such backup"))
-                .hint(format!("for a bucket, name its folder {name}.DIGITS"))
-        })
+        latest(name, found)
     }
 
-    async fn read(&self, repository: Repository) -> Result<Option<(v1::Backup, Saved)>, roadstead_agent::interpreter::Failed> {
+    async fn read(&self, repository: Repository) -> Result<Option<((i64, i32), v1::Backup, Saved)>, roadstead_agent::interpreter::Failed> {
         let points = repository.clone().list().await?;
         let chosen = last_at(&Vec::from_iter(points.iter().map(wire_point)), self.at.unwrap_or(jiff::Timestamp::MAX));
         let Some(point) = points.iter().find(|point| Some(wire_point(point)) == chosen) else { return Ok(None) };
         if self.at.is_none() && points.last() != Some(point) {
             print_note!("warning: a restore has followed the last backup in {repository:?}; --at chooses an earlier backup");
         }
-        Ok(chosen.zip(Some(repository.saved(point).await?)))
+        let since = points.iter().map(|it| began(&wire_point(it))).min().unwrap_or_default();
+        Ok(Some((since, wire_point(point), repository.saved(point).await?)))
+    }
+}
+
+/// Refuses to choose between repositories that do not continue each other.
+fn latest(name: &str, mut found: Vec<Found>) -> Result<Found, Failure> {
+    let owners: BTreeSet<_> = found.iter().filter_map(|it| Some(&it.saved.tenant.spec.as_ref()?.owner)).collect();
+    let each = Vec::from_iter(found.iter().map(|it| format!("{} has {}", it.repository, phrase(&it.backup)))).join("; ");
+    if owners.len() > 1 {
+        return Err(Failure::failed(format!("several owners had a tenant/{name}: {each}")).hint("name one repository"));
+    }
+    found.sort_by_key(|it| began(&it.backup));
+    if let Some(last) = found.last()
+        && let Some(other) = found.iter().rfind(|it| it.repository != last.repository)
+    {
+        if began(&other.backup) > last.since {
+            return Err(Failure::failed(format!("tenant/{name} ran twice, as in a rehearsal: {each}")).hint("name one repository"));
+        }
+        print_note!("warning: tenant/{name} has several repositories, and the latest backup wins: {each}");
+    }
+    found.pop().ok_or_else(|| {
+        Failure::new(Exit::NotFound, format!("tenant/{name} has no such backup"))
+            .hint(format!("for a bucket, name its folder {name}.DIGITS"))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use roadstead_core::model::Timestamp;
+    use roadstead_wire::values::wire_timestamp;
+
+    use super::*;
+
+    fn written(repository: &str, first: i64, last: u64) -> Found {
+        let backup = v1::Backup { time: Some(wire_timestamp(Timestamp(last * 1000))), ..Default::default() };
+        let saved = Saved { tenant: Default::default(), class: Default::default(), secrets: Default::default() };
+        Found { store: "vault".to_owned(), repository: repository.to_owned(), since: (first, 0), backup, saved }
+    }
+
+    #[test]
+    fn a_later_repository_wins_unless_both_were_written_at_the_same_time() {
+        let chosen = |first| latest("acme", vec![written("new", first, 9), written("old", 1, 5)]).ok().map(|it| it.repository);
+        assert_eq!([6, 4].map(chosen), [Some("new".to_owned()), None]);
     }
 }

@@ -110,12 +110,6 @@ impl Backups {
         self.extras.verified.as_ref().filter(|it| !it.error.is_empty())
     }
 
-    /// Whether the newest backup has files, and the tenant has not gone on without them.
-    #[must_use]
-    pub fn proves_data(&self) -> bool {
-        self.newest.as_ref().is_some_and(|point| point.bytes > 0 && point.revision >= self.pinned_below)
-    }
-
     /// Whether a verification or a restore has failed, and nothing has refuted that.
     #[must_use]
     pub fn may_be_damaged(&self) -> bool {

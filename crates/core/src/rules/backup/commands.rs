@@ -4,8 +4,8 @@ use super::check_new_tenant;
 use super::status::{ERASED, LOCKED, is_locked, locked_out, why_paused};
 use crate::model::backup::{BackupCommand, FINDS_OWN_VOLUMES, News, Point, RestoreStage, StoreSpec};
 use crate::model::{
-    ClusterId, Epoch, FeatureLevel, Kind, Name, Phase, Rejection, Revision, Tenant, TenantId, TenantSpec, VolumeSpec, expect, in_use,
-    invalid, not_found, place_in,
+    ClusterId, Epoch, FeatureLevel, Kind, MAX_OLD_COPIES, Name, Phase, Rejection, Revision, Tenant, TenantId, TenantSpec, VolumeSpec,
+    expect, in_use, invalid, not_found, place_in,
 };
 use crate::rules::backup_policy::check_residency;
 use crate::rules::migration::check_stop;
@@ -14,7 +14,9 @@ use crate::rules::tenant::check_sizes_in;
 use crate::rules::{
     check_backups_supported, check_fence, check_not_restoring, check_recovery_supported, find_tenant, reporting_cluster, resolve,
 };
-use crate::state::State;
+use crate::state::{State, settled_place};
+
+const SILENT: &str = "its cluster is silent; if that cluster is lost, use `roadstead plan failover`";
 
 pub(crate) fn check_backup(state: &State, command: &BackupCommand) -> Result<(), Rejection> {
     check_backups_supported(state)?;
@@ -126,9 +128,8 @@ fn check_restore(state: &State, tenant: &Tenant, point: &Point) -> Result<(), Re
         }
         phase if phase.is_deleted() => Some("it has been deleted; undelete it first"),
         Phase::Pending { .. } => None,
-        Phase::Bound { binding, .. } if state.cluster_by_id(binding.cluster).is_some_and(|cluster| cluster.silent) => {
-            Some("its cluster is silent; if that cluster is lost, use `roadstead plan failover`")
-        }
+        _ if state.level() >= FeatureLevel::RESTORES_AFTER_MOVES => why_unsettled(state, tenant),
+        Phase::Bound { binding, .. } if state.cluster_by_id(binding.cluster).is_some_and(|cluster| cluster.silent) => Some(SILENT),
         Phase::Bound { .. } if state.queued_move(tenant.id).is_none() && tenant.old_copies.iter().all(|copy| copy.only_forwards()) => None,
         Phase::Bound { .. } | Phase::Moving(_) | Phase::Releasing { .. } | Phase::Retained { .. } | Phase::Purging { .. } => {
             Some("it has a move that has not ended; end that with `roadstead migration finish` or `roadstead migration abort`")
@@ -140,6 +141,18 @@ fn check_restore(state: &State, tenant: &Tenant, point: &Point) -> Result<(), Re
         check_stop(state, tenant).is_err().then_some("a stop would lose a volume that is being deleted; hibernate it first"),
     )?;
     with_version_of(state, tenant, point).map(drop)
+}
+
+/// Why a placed tenant cannot be restored where it is.
+fn why_unsettled(state: &State, tenant: &Tenant) -> Option<&'static str> {
+    if state.cluster_by_id(tenant.phase.binding()?.cluster)?.silent {
+        return Some(SILENT);
+    }
+    if settled_place(state, tenant).is_none() || state.queued_move(tenant.id).is_some() {
+        return Some("it has a move that has not ended; wait for that, or see `roadstead describe migration` for how to end it");
+    }
+    let is_full = matches!(tenant.phase, Phase::Moving(_)) && tenant.old_copies.len() >= MAX_OLD_COPIES;
+    is_full.then_some("it has the maximum of old copies; run `roadstead migration finish` first")
 }
 
 /// The tenant's spec with the class version that wrote a backup. Volumes keep their sizes, because they cannot shrink.

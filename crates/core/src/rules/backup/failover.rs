@@ -1,5 +1,6 @@
 //! Which tenants of a lost cluster need no backup, because another cluster has the same disks or a newer copy.
 
+use crate::model::backup::RestoreStage;
 use crate::model::migration::Stage;
 use crate::model::shared_storage::VolumePlan;
 use crate::model::{ClusterId, FeatureLevel, Phase, Tenant};
@@ -22,6 +23,14 @@ pub(crate) fn replaces_copy(state: &State, tenant: &Tenant, copy: ClusterId) -> 
     let Some((point, lost)) = state.recovery_point(tenant.id).zip(tenant.phase.binding()) else { return false };
     // This copy may have been read while the tenant wrote.
     let is_live = matches!(tenant.phase, Phase::Moving(it) if it.target.cluster == copy && !it.stage.is_switched() && !it.is_return);
-    let is_worse = is_live && state.level() >= FeatureLevel::LOST_CLUSTERS || point.revision >= lost.epoch;
+    let is_worse =
+        is_live && state.level() >= FeatureLevel::LOST_CLUSTERS || point.revision >= lost.epoch || was_given_up(state, tenant, copy);
     state.restore_of(tenant.id).is_some() || is_worse && keeps_disks_in(state, tenant) != Some(copy)
+}
+
+/// Whether the tenant was restored after it had left its old copy in this cluster.
+fn was_given_up(state: &State, tenant: &Tenant, cluster: ClusterId) -> bool {
+    let last = state.backups_of(tenant.id).and_then(|it| it.restore.as_ref()).filter(|it| it.stage == RestoreStage::Done);
+    let is_later = last.zip(tenant.old_copy_in(cluster)).is_some_and(|(restore, copy)| restore.id > copy.migration);
+    is_later && state.level() >= FeatureLevel::RESTORES_AFTER_MOVES
 }

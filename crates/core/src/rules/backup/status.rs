@@ -1,5 +1,7 @@
 //! The intent and the trouble of a tenant's backups.
 
+use std::collections::BTreeSet;
+
 use crate::model::backup::{BackupIntent, Backups, Consistency, Origin, Restore, RestoreStage};
 use crate::model::migration::Stage;
 use crate::model::secret::PublicKey;
@@ -57,7 +59,8 @@ pub(crate) fn key_holders(state: &State, tenant: &Tenant) -> Vec<PublicKey> {
 #[must_use]
 pub fn locked_out(state: &State, tenant: &Tenant) -> Vec<PublicKey> {
     let Some(repository) = state.backups_of(tenant.id).and_then(|backups| backups.repository.as_ref()) else { return Vec::new() };
-    key_holders(state, tenant).into_iter().filter(|key| repository.copy_for(*key).is_none()).collect()
+    let mut listed = BTreeSet::new();
+    key_holders(state, tenant).into_iter().filter(|key| repository.copy_for(*key).is_none() && listed.insert(key.0)).collect()
 }
 
 pub(super) fn is_locked(state: &State, tenant: &Tenant) -> bool {

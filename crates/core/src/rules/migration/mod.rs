@@ -69,6 +69,6 @@ pub(crate) use old_copy::{
     old_copy_ending, source_as_old_copy, source_waits_for_old_copy,
 };
 pub(crate) use reports::{awaits_choice, check_copies, is_new_progress, migration_of, record_after};
-pub(crate) use stops::{check_abort, check_stop, loses_volume_if_stopped};
+pub(crate) use stops::{check_abort, check_stop, is_running, loses_volume_if_stopped};
 pub(crate) use update::{changes_shape, cluster_without_room};
 pub(crate) use way_back::{broken_beside_copy, volumes_without_copy};

@@ -33,6 +33,9 @@ pub enum OldCopyWait {
     /// The copy may have the only copy of some data.
     #[error("the tenant has lost a volume or secret, or is about to; with room for the tenant in this cluster, it can return")]
     LostData,
+    /// The tenant's own volumes may be half written.
+    #[error("the tenant is being restored")]
+    Restore,
     /// The copy has a detached volume that the tenant has lost.
     #[error(
         "it has the detached volume {0}, which the tenant has lost; move the tenant there, or give it up with `migration finish --i-know`"
@@ -135,6 +138,9 @@ pub fn old_copy_wait(state: &State, tenant: &Tenant, copy: &OldCopy, now: Timest
         return Some(OldCopyWait::Reused);
     }
     if !is_purged && !copy.is_being_deleted() {
+        if is_being_restored(state, tenant) {
+            return Some(OldCopyWait::Restore);
+        }
         // If both clusters have lost data, only the operator can decide that the remaining old volumes are useless.
         if has_lost_data(state, tenant.id) && !(copy.soak_end == SoakEnd::Early && copy.has_lost_volume()) {
             return Some(OldCopyWait::LostData);
@@ -182,7 +188,7 @@ pub(crate) fn next_old_copy_step(state: &State, tenant: &Tenant, now: Timestamp)
 /// The old copy to which a placed tenant that has lost data can return, and the tenant's place there.
 pub(crate) fn needed_copy<'a>(state: &State, tenant: &'a Tenant) -> Option<(&'a OldCopy, Binding)> {
     let Phase::Bound { binding, .. } = tenant.phase else { return None };
-    if tenant.old_copies.is_empty() || !has_lost_data(state, tenant.id) {
+    if tenant.old_copies.is_empty() || !has_lost_data(state, tenant.id) || is_being_restored(state, tenant) {
         return None;
     }
     let blocked = blocked_targets(state, tenant, Way::Auto);
@@ -229,6 +235,10 @@ pub(crate) fn half_written(state: &State, tenant: &Tenant) -> Option<ClusterId> 
     // Progress is reported seconds late, so the round counts as begun once the movers know each other.
     let has_begun = record.has_sent || moving.stage != Stage::Reserve && record.source.fingerprint.and(record.target.fingerprint).is_some();
     (!moving.stage.is_switched() && has_begun && !record.has_complete_copy()).then_some(moving.target.cluster)
+}
+
+fn is_being_restored(state: &State, tenant: &Tenant) -> bool {
+    state.restore_of(tenant.id).is_some() && state.level() >= FeatureLevel::RESTORES_AFTER_MOVES
 }
 
 fn name_of(state: &State, cluster: ClusterId) -> Option<Name> {

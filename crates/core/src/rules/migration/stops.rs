@@ -52,7 +52,7 @@ fn risk<'a>(state: &'a State, tenant: &Tenant) -> Option<&'a Trouble> {
     is_at_risk.then_some(trouble)
 }
 
-fn is_running(phase: &Phase) -> bool {
+pub(crate) fn is_running(phase: &Phase) -> bool {
     match phase {
         Phase::Bound { running, .. } => *running,
         Phase::Moving(moving) => moving.is_running(),

@@ -35,7 +35,8 @@ pub(crate) fn broken_beside_copy(state: &State, tenant: &Tenant, cluster: Cluste
 /// The volumes that a tenant has got since it left its old volumes in a cluster, as in `volume a, volume b`.
 pub(crate) fn volumes_without_copy(state: &State, tenant: &Tenant, cluster: ClusterId) -> Option<String> {
     let copy = old_volumes(state, tenant).into_iter().find(|copy| copy.binding.cluster == cluster)?;
-    let present = state.volumes_in(tenant, tenant.phase.binding()?.cluster).iter().map(|(name, _)| name);
+    let present = state.volumes_in(tenant, tenant.phase.binding()?.cluster).iter();
+    let present = present.filter(|(_, uid)| *uid != VolumeUid::OPERATED).map(|(name, _)| name);
     let lacking = present.filter(|name| copy.facts.volume(name).is_none_or(|uid| uid == VolumeUid::LOST));
     let lacking: Vec<String> = lacking.map(|name| format!("volume {name}")).collect();
     (!lacking.is_empty()).then(|| lacking.join(", "))
