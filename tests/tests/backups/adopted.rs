@@ -30,6 +30,9 @@ async fn live(fleet: &Fleet, source: &Site, target: &Site) -> Result<()> {
         fleet.run("restore acme --dry-run")
     })
     .await?;
+    // This gives the tenant an epoch that its namespace lacks.
+    fleet.run("delete tenant acme")?;
+    fleet.run("undelete acme")?;
     fleet.run("restore acme --accept-loss --wait")?;
     has_saved_data(source)?;
     let replaced = repository.fetch(repository.tags("Replaced")?.first().context("nothing was saved")?, &["data-db-0"])?;

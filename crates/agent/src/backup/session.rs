@@ -150,12 +150,9 @@ impl Session {
     /// Whether the cluster has volumes with other data than a restore has written. `has_volumes` may lack those of an unfinished copy.
     pub(crate) async fn finds_data(&mut self, id: Revision, epoch: Epoch, has_volumes: bool) -> Result<bool, Failed> {
         let note = self.data.swap_note(None).await?;
-        Ok(note != format!("written {id}") && (self.data.take_unfinished_copy().await? || has_volumes) && !is_writing(&note, epoch))
-    }
-
-    /// Whether a restore has begun to overwrite the volumes in this epoch, and has not ended.
-    pub(crate) async fn is_half_written(&mut self, epoch: Epoch) -> Result<bool, Failed> {
-        Ok(is_writing(&self.data.swap_note(None).await?, epoch))
+        // The note of an earlier epoch does not count: another cluster may have written to a shared disk since.
+        let is_writing = note.starts_with(&format!("writing {epoch} "));
+        Ok(note != format!("written {id}") && (self.data.take_unfinished_copy().await? || has_volumes) && !is_writing)
     }
 
     async fn note(&mut self, old: &str, new: &str) -> Result<(), Failed> {
@@ -191,9 +188,4 @@ impl Session {
             None => self.run::<Manifest>(None, Job::Manifest(backup_tag(point))).await?.intact(),
         }
     }
-}
-
-/// The note of an earlier epoch does not count: another cluster may have written to a shared disk since.
-fn is_writing(note: &str, epoch: Epoch) -> bool {
-    note.starts_with(&format!("writing {epoch} "))
 }

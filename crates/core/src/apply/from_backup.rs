@@ -2,7 +2,7 @@
 //! of any data.
 
 use super::applier::Applier;
-use crate::model::backup::{CANNOT_SAVE, DID_NOT_STOP, Point, Restore, RestoreStage};
+use crate::model::backup::{CANNOT_SAVE, DID_NOT_STOP, HAS_LATER_EPOCH, Point, Restore, RestoreStage};
 use crate::model::secret::Resealed;
 use crate::model::{Binding, ClusterId, EventKind, FeatureLevel, Phase, Revision, Tenant, TenantFacts, TenantId};
 use crate::rules::backup::with_version_of;
@@ -10,7 +10,7 @@ use crate::rules::backup::with_version_of;
 impl Applier<'_> {
     pub(super) fn request_restore(&mut self, tenant: &Tenant, point: &Point) {
         let id = tenant.id;
-        match self.state.restore_of(id) {
+        match self.state.restore_of(id).filter(|open| !self.was_overtaken(id, open)) {
             // Without its error, the next failure is news again, which a forced restore passes.
             Some(open) if self.saves_after_failover(id) => {
                 let wants_newest = open.wants_newest && open.point == *point;
@@ -29,6 +29,14 @@ impl Applier<'_> {
                 self.begin_restore(id, point.clone(), RestoreStage::Check);
             }
         }
+    }
+
+    /// Whether a restored service has forgotten that this restore has ended, and that the tenant has moved on. A clone cannot begin again,
+    /// because it would save its data in the original's repository.
+    fn was_overtaken(&self, id: TenantId, open: &Restore) -> bool {
+        let is_blocked = self.state.trouble_of(id).is_some_and(|trouble| trouble.why.starts_with(HAS_LATER_EPOCH));
+        let has_own_repository = self.state.backups_of(id).is_some_and(|it| it.extras.origin.is_none());
+        open.stage == RestoreStage::Write && is_blocked && has_own_repository && self.state.level() >= FeatureLevel::RESTORES_AFTER_MOVES
     }
 
     /// Whether a failover has begun this `Save`, in the entry that pinned the backups. An abort would start the tenant with an outdated copy.

@@ -22,7 +22,18 @@ pub fn take_over(backup: &mut State, replaced: &State) {
         keep_lost_places(backup, replaced);
     }
     if replaced.level().min(backup.level()) >= FeatureLevel::RESTORES_AFTER_MOVES {
+        keep_first_backups(backup, replaced);
         keep_repositories_of_successors(backup, replaced);
+    }
+}
+
+/// Keeps what only the agent of a lost cluster could report again. A failover restores no tenant without a known backup.
+fn keep_first_backups(backup: &mut State, replaced: &State) {
+    let name = |record: &Backups| record.repository.as_ref().map(|it| it.name.clone());
+    for (id, now) in replaced.records.backups.iter() {
+        if let Some(record) = backup.backups_of(*id).filter(|it| it.newest.is_none() && name(it) == name(now)) {
+            backup.records.backups.insert(*id, Backups { newest: now.newest.clone(), ..record.clone() });
+        }
     }
 }
 

@@ -191,7 +191,8 @@ impl FeatureLevel {
     pub const SURVIVING_DISKS: Self = Self(22);
 
     /// A tenant is restored in its soak time and beside old copies. A revert pins its backups, and a repeated request ends a restore's error.
-    /// A restore of the service keeps track of the repositories of a tenant that has returned from a purge.
+    /// A restore of the service keeps track of first backups, and of the repositories of a tenant that has returned from a purge. A request
+    /// replaces a restore whose end the service has forgotten.
     pub const RESTORES_AFTER_MOVES: Self = Self(23);
 }
 

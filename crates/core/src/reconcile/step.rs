@@ -1,7 +1,7 @@
 //! Decides what to do next for one tenant. Other tenants and limits are considered elsewhere in [`reconcile`](super).
 
 use super::{Action, ClassMark, Condition, NamespaceSeen, Part, PartSeen, Step, TenantSeen, VolumeSeen, restore_guard};
-use crate::model::backup::FINDS_OWN_VOLUMES;
+use crate::model::backup::{FINDS_OWN_VOLUMES, HAS_LATER_EPOCH};
 use crate::model::intent::{Refill, TenantIntent, VolumeIntent};
 use crate::model::migration::{Side, Stage};
 use crate::model::{Epoch, Name, Role, STILL_FORWARDS, UNFINISHED_COPY};
@@ -29,10 +29,7 @@ pub(super) fn step(wanted: &TenantIntent, seen: &TenantSeen) -> Step {
         NamespaceSeen::Ours(epoch) if *epoch > wanted.epoch => {
             let is_half_written = seen.receiving && wanted.copy.is_none() && !wanted.restore.awaits_reports;
             let next = if is_half_written { "; if it was being restored, run `roadstead restore` again" } else { "" };
-            idle(Condition::Blocked(format!(
-                "its namespace has epoch {epoch}, which is newer than epoch {} of the intent{next}",
-                wanted.epoch
-            )))
+            idle(Condition::Blocked(format!("{HAS_LATER_EPOCH} {epoch}, which is newer than epoch {} of the intent{next}", wanted.epoch)))
         }
         NamespaceSeen::Terminating(cause) => {
             let cause = cause.as_ref().map(|cause| format!(": {cause}")).unwrap_or_default();

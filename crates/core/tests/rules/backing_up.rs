@@ -5,7 +5,7 @@ use crate::common::backups::*;
 use crate::common::*;
 use roadstead_core::model::backup::RestoreStage::{Aborted, Done, Save, Write};
 use roadstead_core::model::backup::{
-    BackupCommand, CANNOT_SAVE, Cause, Consistency, FINDS_OWN_VOLUMES, NewTenant, News, Point, Repository, Source,
+    BackupCommand, CANNOT_SAVE, Cause, Consistency, FINDS_OWN_VOLUMES, HAS_LATER_EPOCH, NewTenant, News, Point, Repository, Source,
 };
 use roadstead_core::model::migration::{MoveOptions, Stage};
 use roadstead_core::model::orphans::OrphansReport;
@@ -419,4 +419,25 @@ fn a_restore_of_the_service_keeps_track_of_a_repository_under_a_later_uid() {
     roadstead_core::apply::take_over(&mut restored, &later.state);
     let earlier = &restored.backups_of(restored.tenant("a").unwrap().id).unwrap().extras.earlier;
     assert!(matches!(&earlier[..], [only] if only.ends_with("/a.2")), "{earlier:?}");
+}
+
+#[test]
+fn a_restore_of_the_service_keeps_track_of_a_first_backup() {
+    let (mut fleet, _) = saved();
+    erase(&mut fleet, "a", Ok(()));
+    fleet.must(ask(BackupCommand::Request(name("a"))));
+    begin_repository(&mut fleet, "a");
+    let (mut restored, point) = (fleet.state.clone(), back_up(&mut fleet, "a"));
+    roadstead_core::apply::take_over(&mut restored, &fleet.state);
+    assert_eq!(restored.recovery_point(fleet.tenant("a").id), Some(&point));
+}
+
+#[test]
+fn a_restore_that_finds_a_later_epoch_begins_again_and_saves_that_data() {
+    let (mut fleet, point) = saved();
+    for _ in 0..2 {
+        fleet.must(restore(&point));
+        assert_eq!([None, None].map(|error| end_stage(&mut fleet, "a", error)), [Save, Write]);
+        fleet.report_facts("a", &[], Some((TroubleKind::Blocked, HAS_LATER_EPOCH)));
+    }
 }

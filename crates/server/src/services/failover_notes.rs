@@ -8,6 +8,7 @@ use roadstead_core::model::backup::{Consistency, Point};
 use roadstead_core::model::plan::Plan;
 use roadstead_core::model::{ClusterId, TenantSpec};
 use roadstead_core::reconcile::backup::RESTORES_AT_ONCE;
+use roadstead_core::rules::orphan_named;
 use roadstead_core::state::State;
 use roadstead_wire::backup::{HAVE_BACKUPS, wall_time};
 
@@ -49,7 +50,15 @@ fn notes_on_failover(state: &State, plan: &Plan) -> Vec<String> {
         *by_class.entry((spec.class.clone(), spec.version.clone())).or_insert_with(|| parsed().is_some_and(|class| class.has_own_secrets()))
     });
     let adopted = "was adopted: it loses all Secrets and Helm's records, and starts only if its namespace's name is free in the target";
-    secrets.into_iter().chain(note(adopted, &mut |spec| spec.adoption.is_some())).chain(notes_on_backups(state, plan)).collect()
+    let unknown = "may have backups that the service does not know: after --accept-loss and `backup unlock`, `restore --at` brings them";
+    let has_repository = |spec: &TenantSpec| state.backups_of(state.tenant(spec.name.as_str())?.id)?.repository.as_ref();
+    let unknown = note(unknown, &mut |spec| has_repository(spec).is_some());
+    secrets
+        .into_iter()
+        .chain(note(adopted, &mut |spec| spec.adoption.is_some()))
+        .chain(unknown)
+        .chain(notes_on_backups(state, plan))
+        .collect()
 }
 
 fn minutes_since(point: &Point) -> u64 {
@@ -85,5 +94,11 @@ fn notes_on_backups(state: &State, plan: &Plan) -> Vec<String> {
             changed.count() + 1
         )
     });
-    oldest.into_iter().chain(live).chain(moving).chain(changed).collect()
+    let twice = points.iter().find_map(|(_, name)| {
+        let (namespace, cluster) = orphan_named(state, name.as_str())?;
+        Some(format!(
+            "a later tenant with the name {name} may run as the orphan {namespace} in {cluster}: --restore starts the earlier one"
+        ))
+    });
+    oldest.into_iter().chain(live).chain(moving).chain(changed).chain(twice).collect()
 }

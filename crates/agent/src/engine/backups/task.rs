@@ -108,7 +108,12 @@ impl Task {
 
     async fn carry_out(&mut self, interpreter: &impl Interpreter, work: Work) -> Result<Vec<Resealed>, Failed> {
         let repository = open(interpreter, &self.key, self.tenant.intent.id, &self.backup).await?;
-        let mut session = Session::new(interpreter.open_data(&self.tenant)?, repository);
+        let mut owner = self.tenant.clone();
+        // A tenant does not claim a namespace with a lost volume or a later epoch, but the data there must be saved too.
+        if let (Work::Restore(_, RestoreStage::Save), NamespaceSeen::Ours(epoch)) = (work, &self.seen.namespace) {
+            owner.intent.epoch = *epoch;
+        }
+        let mut session = Session::new(interpreter.open_data(&owner)?, repository);
         let has_data = self.seen.namespace != NamespaceSeen::None;
         match (work, self.backup.record.restoring().map(|restore| restore.point.clone())) {
             (Work::BackUp(..), _) if !has_data => return Err(Failed::Refused("it has no data in its cluster".to_owned())),
@@ -140,13 +145,6 @@ impl Task {
     }
 
     async fn save(&self, session: &mut Session) -> Result<(), Failed> {
-        // A restore that the service has forgotten has saved the data.
-        if let NamespaceSeen::Ours(epoch) = self.seen.namespace
-            && epoch > self.tenant.intent.epoch
-            && session.is_half_written(epoch).await?
-        {
-            return Ok(());
-        }
         let mut point = self.point(Cause::Replaced, Consistency::Stopped);
         let left_out = session.back_up(&mut point, self.declared.clone(), &self.backup.record).await?;
         // With another class version, such a claim may count as an operator's, which a restore overwrites or deletes.

@@ -169,7 +169,7 @@ pub(crate) fn of_operators(
     let had_claims = rendered.operated.iter().find(|id| record.operated.contains(&id.to_string()));
     if let Some(id) = had_claims.filter(|_| foreign(record, claims, &[]).is_empty()) {
         return Err(Failed::Refused(format!(
-            "the claims of {id} no longer exist, so it would start empty: restore them, or use an old copy with `migration revert`"
+            "the claims of {id} no longer exist, so it would start empty: run `roadstead restore`, or after a move `migration revert`"
         )));
     }
     let moving = claims.iter().filter(|claim| names.contains(&claim.name_any()));

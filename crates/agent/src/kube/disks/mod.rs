@@ -63,8 +63,8 @@ pub(crate) fn warning(cluster: &ClusterState, desired: &DesiredTenant) -> Option
     marked_disks(cluster, intent.id, &namespace_of(desired)).find_map(|(name, disk)| {
         let other = sharers_of(intent, &disk.seen).into_keys().next()?;
         Some(format!(
-            "a purge would keep the disk of PersistentVolume {name}, because cluster {other} may still name it: see \"Release a disk\" in \
-             docs/guides/reattach-disks.md"
+            "a purge would keep the disk of PersistentVolume {name}, because cluster {other} may still name it: unless that is an \
+             old copy, see \"Release a disk\" in docs/guides/reattach-disks.md"
         ))
     })
 }

@@ -23,12 +23,14 @@ pub(super) fn last_at(all: &[v1::Backup], at: jiff::Timestamp) -> Option<v1::Bac
 
 pub(super) async fn choose(client: &Client, tenant: &v1::Tenant, at: Option<jiff::Timestamp>) -> Result<v1::Backup, Failure> {
     let (name, status) = (&tenant.name, status_of(tenant));
+    let is_blocked = tenant.status.as_ref().and_then(|it| it.trouble.as_ref()).is_some_and(|it| it.kind() == v1::trouble::Kind::Blocked);
+    let open = status.restore.filter(is_open).and_then(|open| open.backup);
     let found = match at {
-        None if let Some(open) = status.restore.filter(is_open) => open.backup,
+        None if open.is_some() && !is_blocked => open,
         // A restored service may lack the newest backup. After replaced data, only the service knows with which backup the tenant went on.
         None => {
             let last = backups_of(client, name).await.unwrap_or_default().pop().filter(|it| it.cause() != v1::BackupCause::Replaced);
-            status.newest.into_iter().chain(last).max_by_key(began)
+            status.newest.into_iter().chain(last).max_by_key(began).or(open)
         }
         Some(at) => last_at(&backups_of(client, name).await?, at),
     };

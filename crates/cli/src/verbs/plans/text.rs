@@ -138,7 +138,7 @@ fn summary(plan: &v1::Plan) -> String {
     lines.push(("Budget", budget(spec.budget.unwrap_or_default().into())));
     if spec.kind() == v1::PlanKind::Failover && plan.staying.iter().any(|stays| stays.why != RUNS_ELSEWHERE) {
         let flag = if has_backups(plan) { "--restore or --accept-loss" } else { "--accept-loss" };
-        let note = format!("moves of the tenants below `Staying` happen only with {flag}; the clusters are shown after all moves");
+        let note = format!("moves of the tenants below `Staying` happen only with {flag}; the clusters are shown after the listed moves");
         lines.push(("Note", note));
     }
     lines.extend(plan.notes.iter().map(|note| ("Note", note.clone())));

@@ -12,5 +12,5 @@ mod command;
 pub use command::{BackupCommand, BackupIntent, BackupReport, NewTenant, Source};
 pub use extras::{Erasure, Extras, LostPlace, Origin, RolloutWork, Verification};
 pub use point::{Cause, Consistency, Point};
-pub use record::{Backups, CANNOT_SAVE, DID_NOT_STOP, FINDS_OWN_VOLUMES, News, Repository, Restore, RestoreStage};
+pub use record::{Backups, CANNOT_SAVE, DID_NOT_STOP, FINDS_OWN_VOLUMES, HAS_LATER_EPOCH, News, Repository, Restore, RestoreStage};
 pub use settings::{BackupPolicy, Keep, Store, StoreSpec};

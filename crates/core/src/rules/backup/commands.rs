@@ -8,7 +8,7 @@ use crate::model::{
     expect, in_use, invalid, not_found, place_in,
 };
 use crate::rules::backup_policy::check_residency;
-use crate::rules::migration::check_stop;
+use crate::rules::migration::{check_stop, old_volumes};
 use crate::rules::orphans::orphan_named;
 use crate::rules::tenant::check_sizes_in;
 use crate::rules::{
@@ -150,6 +150,12 @@ fn why_unsettled(state: &State, tenant: &Tenant) -> Option<&'static str> {
     }
     if settled_place(state, tenant).is_none() || state.queued_move(tenant.id).is_some() {
         return Some("it has a move that has not ended; wait for that, or see `roadstead describe migration` for how to end it");
+    }
+    // With a new disk in place of a shared one, a return or a failover would mix old and new data.
+    if state.has_lost_volume(tenant.id) && old_volumes(state, tenant).iter().any(|copy| copy.shares_disks() && copy.is_usable()) {
+        return Some(
+            "its last cluster still has claims for its shared disks; run `roadstead migration revert`, and then restore with --at",
+        );
     }
     let is_full = matches!(tenant.phase, Phase::Moving(_)) && tenant.old_copies.len() >= MAX_OLD_COPIES;
     is_full.then_some("it has the maximum of old copies; run `roadstead migration finish` first")
