@@ -298,7 +298,7 @@ fn adoption(step: &Step, built: &Built) -> Result<Outcome> {
 }
 
 fn backups(step: &Step, built: &Built) -> Result<Outcome> {
-    let for_nodes = tools::kubernetes(step)?.and(tools::node(step)?).and(tools::storage(step)?);
+    let for_nodes = tools::kubernetes(step)?.and(tools::node(step)?).and(tools::storage(step)?).and(tools::database_operator(step)?);
     if let Err(why) = for_nodes.and(tools::snapshots(step)?).and(tools::restic(step)?).and(tools::s3_server(step)?) {
         return Ok(Outcome::Missing(why));
     }

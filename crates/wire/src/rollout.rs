@@ -159,8 +159,9 @@ pub fn wire_with_problems(state: &State, rollout: &Rollout, now: Timestamp) -> v
     let diverged_problems = diverged.iter().map(|it| (it.tenant.id, false, it.why()));
     let left_problems = left.iter().map(|tenant| {
         let (class, version) = (&rollout.class, &tenant.spec.version);
+        let flag = if rollout.options.backup { " --restore" } else { "" };
         let why = if tenant.phase.is_deleted() {
-            format!("it is deleted and keeps version {version}, which has failed; if you undelete it, run `roadstead rollout undo {class}` again")
+            format!("it is deleted and keeps version {version}, which has failed; if you undelete it, run `roadstead rollout undo {class}{flag}` again")
         } else {
             format!("it keeps version {version}, which has failed; `roadstead rollout {class}@VERSION` gives it another version")
         };

@@ -74,6 +74,7 @@ fn an_intent_stays_the_same() {
         refill: None,
         replaces_orphan: false,
         has_unlisted_data: true,
+        stops_for_restore: true,
         deny_egress: false,
         uid: TENANT_UID.into(),
         epoch: revision(2),

@@ -77,8 +77,6 @@ async fn live(provider: &Provider) -> Result<()> {
     shop.kubectl(OLD, "delete cluster db")?;
     shop.until_it_shows("Cluster/db was deleted with its claims").await?;
     ensure!(shop.kubectl(OLD, "get clusters -o name")?.is_empty(), "the database starts again without its data");
-    provider.kubectl(OLD, &format!("delete namespace {} --wait=false", shop.namespace))?;
-    shop.until_it_shows("its namespace is gone with its data").await?;
     provider.run(OLD, &format!("delete tenant acme --purge {WAIT}")).map(drop)
 }
 

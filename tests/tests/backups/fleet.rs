@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::process::Command;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use roadstead_tests::group::{Group, Options, binary};
 use roadstead_tests::process::{Process, free_address, until};
 use roadstead_tests::testbed::{CSI_DRIVER, CSI_STORAGE_CLASS, CsiDriver, S3Server, STORAGE_CLASS, Snapshotter, WholeCluster};
@@ -102,6 +102,10 @@ impl Fleet {
 
     pub(super) fn json(&self, line: &str) -> Result<Value> {
         Ok(serde_json::from_str(&self.run(&format!("{line} -o json"))?)?)
+    }
+
+    pub(super) fn namespace(&self, tenant: &str) -> Result<String> {
+        Ok(self.json(&format!("get tenant {tenant}"))?["status"]["namespace"].as_str().context("no namespace")?.to_owned())
     }
 
     pub(super) fn apply(&self, kind: &str, name: &str, spec: &Value) -> Result<()> {

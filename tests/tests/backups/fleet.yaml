@@ -26,3 +26,19 @@ spec:
   volumes: [{name: disk, size: 64Mi}, {name: copied, size: 64Mi, storage: local}]
   manifests: [mixed.yaml]
   backup: {store: vault, every: 24h}
+---
+apiVersion: roadstead.dev/v1
+kind: Class
+metadata: {name: operated}
+spec:
+  version: 1.0.0
+  requests: {cpu: 100m, memory: 2Gi, pods: 3, storage: 512Mi, attachments: 1, largestPod: {cpu: 10m, memory: 512Mi}}
+  values: {properties: {host: {type: string, default: unknown}, port: {type: string, default: unknown}}}
+  operatorVolumes: [{createdBy: Cluster/db, size: 512Mi, count: 1}]
+  secrets: [{name: db-app, createdBy: Cluster/db, moves: true}]
+  manifests: [operated.yaml]
+  backup: {store: vault, every: 24h}
+  quiesce:
+    within: 20s
+    steps:
+      - patch: {of: Cluster/db, with: {metadata: {annotations: {cnpg.io/hibernation: "on"}}}, until: cnpg.io/hibernation}

@@ -60,7 +60,7 @@ async fn begin_moves(fleet: &Fleet, source: &Site, target: &Site) -> Result<()> 
     until("only one copy is complete", async || {
         let held = fleet.run("get migrations held")?;
         ensure!(held.contains("100%"), "{held}");
-        let phase = target.kubectl(&format!("-n {} get pvc copied -o jsonpath={{.status.phase}}", namespace(fleet, "early")?))?;
+        let phase = target.kubectl(&format!("-n {} get pvc copied -o jsonpath={{.status.phase}}", fleet.namespace("early")?))?;
         ensure!(phase == "Bound", "{phase}");
         Ok(())
     })
@@ -70,8 +70,12 @@ async fn begin_moves(fleet: &Fleet, source: &Site, target: &Site) -> Result<()> 
 /// Stops a cluster's agent and tenants, fails it over, and checks that the tenants have their backups.
 async fn lose(fleet: &Fleet, lost: &Site, survivor: &Site) -> Result<()> {
     lost.stop_agent()?;
+    // The pods of the last backup would keep the shared disk attached.
+    lost.kubectl("-n roadstead-movers delete pods --all")?;
     for tenant in TENANTS {
-        lost.kubectl(&format!("-n {} scale statefulset db --replicas 0", namespace(fleet, tenant)?))?;
+        for line in ["scale statefulset db --replicas 0", "delete pods --all"] {
+            lost.kubectl(&format!("-n {} {line}", fleet.namespace(tenant)?))?;
+        }
     }
     until_silent(fleet, lost, true).await?;
     let plan = fleet.run(&format!("plan failover {} -o name", lost.cluster.name()))?;
@@ -104,9 +108,5 @@ fn write(fleet: &Fleet, site: &Site, tenant: &str, note: &str) -> Result<()> {
 }
 
 fn shell(fleet: &Fleet, site: &Site, tenant: &str, script: &str) -> Result<String> {
-    site.cluster.kubectl(&["-n", &namespace(fleet, tenant)?, "exec", "db-0", "--", "/bin/sh", "-c", script])
-}
-
-fn namespace(fleet: &Fleet, tenant: &str) -> Result<String> {
-    Ok(fleet.json(&format!("get tenant {tenant}"))?["status"]["namespace"].as_str().context("no namespace")?.to_owned())
+    site.cluster.kubectl(&["-n", &fleet.namespace(tenant)?, "exec", "db-0", "--", "/bin/sh", "-c", script])
 }

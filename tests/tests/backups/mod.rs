@@ -1,13 +1,14 @@
 //! PostgreSQL, with its data and its WAL on two volumes, is backed up from snapshots while pgbench writes. Then its cluster is lost.
 //!
-//! In reading order: [`fleet`] (clusters and store), [`bank`] (load and checks), [`repository`] (plain restic), [`adopted`] and
-//! [`mid_move`] (other tenants).
+//! In reading order: [`fleet`] (clusters and store), [`bank`] (load and checks), [`repository`] (plain restic), [`adopted`],
+//! [`mid_move`] and [`operated`] (other tenants).
 
 mod fleet;
 mod bank;
 mod repository;
 mod adopted;
 mod mid_move;
+mod operated;
 
 use std::process::Command;
 

@@ -170,6 +170,21 @@ async fn an_unreadable_file_fails_a_backup_but_a_vanished_file_does_not() -> Res
 }
 
 #[tokio::test]
+async fn damaged_snapshot_files_cost_only_their_own_backup() -> Result<()> {
+    let fleet = Fleet::start(1).await?;
+    begin_backups(&fleet).await?;
+    for file in fs::read_dir(repository(&fleet)?.join("snapshots"))?.collect::<Result<Vec<_>, _>>()? {
+        fs::remove_file(file.path())?;
+        fs::write(file.path(), "")?;
+    }
+    let saved = fleet.write_noise(NOISE_BYTES)?;
+    fleet.run(&BACK_UP)?;
+    fleet.write_noise(NOISE_BYTES)?;
+    fleet.run(&["restore", "acme", "--accept-loss", "--wait"])?;
+    has_noise(&fleet, SOURCE, &saved)
+}
+
+#[tokio::test]
 async fn a_full_store_fails_backups_until_it_has_room() -> Result<()> {
     if let Err(why) = SmallDisk::possible()? {
         return not_run("a backup into a full store", &why);

@@ -85,10 +85,7 @@ impl Job {
             }
             Self::Save { volume, tag, is_in_use } => return Ok(json!(save(restic, volume, tag, *is_in_use).await?)),
             Self::TryLock => drop(restic.run_locking(&["snapshots"], &[]).await?),
-            Self::Manifest(tag) => {
-                let found = restic.run(&["dump", "--no-lock", "--host", MANIFEST, "--tag", tag, "latest", MANIFEST], &[]).await?;
-                return Ok(serde_json::from_slice(&found)?);
-            }
+            Self::Manifest(tag) => return Ok(serde_json::from_slice(&manifest(restic, tag).await?)?),
             Self::LastManifest => {
                 return Ok(serde_json::from_slice(
                     &restic.run(&["dump", "--no-lock", "--host", MANIFEST, "latest", MANIFEST], &[]).await?,
@@ -126,6 +123,18 @@ impl Job {
     }
 }
 
+async fn manifest(restic: &Restic<'_>, tag: &str) -> Result<Vec<u8>, Error> {
+    match restic.run(&["dump", "--no-lock", "--host", MANIFEST, "--tag", tag, "latest", MANIFEST], &[]).await {
+        // `latest` fails on any damaged snapshot, but a list leaves it out.
+        Err(error) if error.is_of_other_snapshot() => {
+            let listed = restic.run(&["snapshots", "--no-lock", "--host", MANIFEST, "--tag", tag], &[]).await?;
+            let found = serde_json::from_slice::<Vec<Snapshot>>(&listed)?.pop().ok_or(error)?;
+            restic.run(&["dump", "--no-lock", "--", &found.id, MANIFEST], &[]).await
+        }
+        result => result,
+    }
+}
+
 fn without_files(volume: &Path) -> io::Result<Files> {
     fs::metadata(volume).map(|top| Files { snapshot: None, bytes: 0, top: [top.uid(), top.gid(), top.mode()] })
 }
@@ -144,7 +153,12 @@ async fn save(restic: &Restic<'_>, volume: &str, tag: &str, is_in_use: bool) -> 
     let identity = || fs::metadata(restic.folder).map(|top| (top.dev(), top.ino()));
     let before = identity()?;
     // The volume's path changes with each pod, so the host alone finds the previous snapshot.
-    let output = match restic.run_locking(&["backup", "--host", volume, "--group-by=host", "--tag", tag, "."], &[]).await {
+    let backup = ["backup", "--host", volume, "--group-by=host", "--tag", tag, "."];
+    let result = match restic.run_locking(&backup, &[]).await {
+        Err(error) if error.is_of_other_snapshot() => restic.run_locking(&[&backup[..], &["--force"]].concat(), &[]).await,
+        result => result,
+    };
+    let output = match result {
         Err(Error { usable: Some(output), .. }) if is_in_use && identity()? == before => output,
         result => result?,
     };
@@ -156,8 +170,10 @@ async fn erase(restic: &Restic<'_>) -> Result<(), Error> {
     let all: Vec<Snapshot> = serde_json::from_slice(&restic.run(&["snapshots", "--no-lock"], &[]).await?)?;
     restic.run(&["unlock", "--remove-all"], &[]).await?;
     if !all.is_empty() {
-        restic.run(&Vec::from_iter(["forget", "--prune", "--"].into_iter().chain(all.iter().map(|it| it.id.as_str()))), &[]).await?;
+        restic.run(&Vec::from_iter(["forget", "--"].into_iter().chain(all.iter().map(|it| it.id.as_str()))), &[]).await?;
     }
+    // An earlier attempt may have removed the snapshots, but not their data.
+    restic.run(&["prune"], &[]).await?;
     restic.run(&["key", "passwd", "--new-password-file=/dev/stdin"], key_text(rand::random()).as_bytes()).await.map(drop)
 }
 

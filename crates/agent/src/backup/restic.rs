@@ -28,6 +28,8 @@ pub(super) const WRONG_PASSWORD: i32 = 12;
 const NO_KEY: &str = "wrong password: the repository was erased, or its key is damaged";
 /// The ends of errors after which a snapshot still has every file that exists.
 const HARMLESS: [&str; 2] = ["no such file or directory", "storing the file again"];
+/// How restic reports a snapshot's file that it cannot read. No command of restic removes such a file.
+const DAMAGED_SNAPSHOT: &str = "failed to load snapshot";
 /// Lets `dump` only read.
 pub(super) const DISCARD: &str = "--target=/dev/null";
 /// The starts of the variables that credentials may set. Others could make restic run a program.
@@ -96,6 +98,11 @@ impl Error {
         Self { code: None, usable: None, why: why.into() }
     }
 
+    /// Whether restic has failed on an earlier snapshot, which a backup or a restore can do without.
+    pub(super) fn is_of_other_snapshot(&self) -> bool {
+        [DAMAGED_SNAPSHOT, "is not known; the repository could be damaged"].iter().any(|text| self.why.contains(text))
+    }
+
     pub(super) fn lacks_room(&self) -> bool {
         ["no space left on device", "disk quota exceeded"].iter().any(|text| self.why.contains(text))
     }
@@ -138,8 +145,8 @@ impl Restic<'_> {
         let (child, mut output, mut errors) = (&mut running.0, Vec::new(), Vec::new());
         let (stdin, stdout, stderr) = (child.stdin.take(), child.stdout.take(), child.stderr.take());
         let write = async move { stdin?.write_all(input).await.ok() };
-        // These two commands show no progress.
-        let is_at_work = AtomicBool::new(verb == "forget" || arguments.contains(&DISCARD));
+        // These commands show no progress.
+        let is_at_work = AtomicBool::new(matches!(verb, "forget" | "prune") || arguments.contains(&DISCARD));
         let retries = watch::Sender::new(0);
         let has_gaps = AtomicBool::new(false);
         let on_error = |line: &[u8]| {
@@ -169,6 +176,9 @@ impl Restic<'_> {
             Some(WRONG_PASSWORD) => NO_KEY.to_owned(),
             Some(NO_REPOSITORY) => "its repository is gone: put it back, or give the tenant another store".to_owned(),
             Some(LOCKED) => format!("a lock is in the way until 30 minutes after its process has ended: {}", messages(&errors)),
+            _ if [DAMAGED_SNAPSHOT, "invalid data"].iter().all(|text| messages(&errors).contains(text)) => {
+                format!("a file in the repository's folder `snapshots` is damaged; delete it: {}", messages(&errors))
+            }
             _ => format!("restic {verb} ({status}): {}", messages(&errors)),
         };
         let usable = (status.code() == Some(INCOMPLETE) && !has_gaps.load(Ordering::Relaxed)).then_some(output);

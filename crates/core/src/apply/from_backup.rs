@@ -151,6 +151,11 @@ impl Applier<'_> {
                 }
             });
         }
+        // The original got these secrets after the clone's backup.
+        let is_new = self.state.backups_of(id).is_some_and(|it| it.extras.origin.is_some());
+        if is_new && self.state.secrets_of(id).is_some() && self.state.level() >= FeatureLevel::RESTORES_AFTER_MOVES {
+            self.change_secrets(id, |secrets| secrets.given.retain(|_, secret| !secret.copies.is_empty()));
+        }
         self.change_backups(id, |backups| (backups.newest, backups.failure) = (backups.restoring().map(|it| it.point.clone()), None));
         self.change_restore(id, |restore| (restore.stage, restore.error) = (RestoreStage::Done, String::new()));
         self.add_event(id, EventKind::RestoreEnded(Ok(())));

@@ -101,6 +101,8 @@ pub struct RestoreGuard {
     pub class_set_at: Revision,
     /// Whether the tenant has data in this cluster, and all of it is in the claims of an operator.
     pub has_unlisted_data: bool,
+    /// Whether the tenant stops so that one of its own backups can be restored.
+    pub stops_for_restore: bool,
 }
 
 impl TenantIntent {

@@ -80,6 +80,7 @@ pub fn of_tenant(state: &State, tenant: &Tenant, cluster: ClusterId) -> Option<T
         restore: RestoreGuard {
             awaits_reports: is_uncertain && role == Role::Run,
             class_set_at: if old_copy.is_some() { Revision::default() } else { state.class_set_at(tenant.id) },
+            stops_for_restore: restore.is_some_and(|it| it.stage != RestoreStage::Check),
             has_unlisted_data: volumes.is_empty() && known.iter().any(|(_, uid)| *uid == VolumeUid::OPERATED),
         },
     })
@@ -185,6 +186,7 @@ pub fn of_superseded(state: &State, tenant: &Tenant, cluster: ClusterId, epoch: 
         role: Role::Stopped,
         copy: None,
         refill: None,
+        restore: RestoreGuard { stops_for_restore: false, ..intent.restore },
         links: Links::default(),
         secrets: SecretsIntent::default(),
         ..intent

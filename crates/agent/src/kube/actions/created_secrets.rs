@@ -17,7 +17,7 @@ use crate::kube::copies::MOVE_MANAGER;
 use crate::kube::object::managed_fields::MANAGER;
 use crate::kube::object::secrets;
 use crate::kube::record::renders_secret;
-use crate::kube::requests::call;
+use crate::kube::requests::{call, patch_as};
 
 /// Prefix of the annotations that move with a Secret. Without them, cert-manager orders a new certificate at once.
 const KEPT_ANNOTATIONS: &str = "cert-manager.io/";
@@ -75,6 +75,18 @@ impl TenantWork<'_> {
                 continue;
             }
             call(&format!("Secret/{name}"), api.patch(name, &PatchParams::apply(MOVE_MANAGER).force(), &Patch::Apply(&secret))).await?;
+        }
+        Ok(())
+    }
+
+    /// Keeps Kubernetes from deleting the moving Secrets together with the object that has this UID.
+    pub(super) async fn keep_secrets_of(&self, owner: &str) -> Result<(), Failed> {
+        for name in &self.rendered()?.moving_secrets {
+            if self.get_secret(name).await?.is_some_and(|secret| secret.owner_references().iter().any(|it| it.uid == owner)) {
+                let api: Api<Secret> = Api::namespaced(self.writer.client.clone(), &self.namespace);
+                let patch = Patch::Merge(json!({"metadata": {"ownerReferences": null}}));
+                call(&format!("Secret/{name}"), api.patch(name, &patch_as(MOVE_MANAGER), &patch)).await?;
+            }
         }
         Ok(())
     }

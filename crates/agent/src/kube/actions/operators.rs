@@ -49,10 +49,13 @@ impl TenantWork<'_> {
         self.existing(Part::Workloads).into_iter().filter(|(id, _)| is_operated(id)).collect()
     }
 
-    /// Deletes the [`Self::operated`] resources, but not their claims.
+    /// Deletes the [`Self::operated`] resources, but not their claims, nor the Secrets that a restore saves.
     pub(super) async fn delete_operated(&self) -> Result<(), Failed> {
         for (id, live) in self.operated().iter().filter(|(id, live)| may_delete(id, live)) {
             self.keep_claims_of(id).await?;
+            if self.desired.intent.restore.stops_for_restore {
+                self.keep_secrets_of(&live.uid).await?;
+            }
             self.writer.delete(id, &self.namespace, live).await?;
         }
         Ok(())

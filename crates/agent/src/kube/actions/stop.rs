@@ -61,10 +61,9 @@ impl TenantWork<'_> {
                     self.desired.rendered.as_ref().is_ok_and(|rendered| !rendered.stop_steps.is_empty()) && !self.is_time_over();
                 let is_running =
                     || self.existing(Part::Workloads).iter().any(|(id, live)| stop_change(id, live).is_some() || may_have_runs(id, live));
-                let is_removed = self.desired.intent.role == Role::Absent;
                 let mut patches = self.desired.rendered.iter().flat_map(|rendered| rendered.stop_patches());
                 let has_resource = patches.any(|(id, _)| self.live(id).is_some_and(|live| !live.held_stopped))
-                    || is_removed && self.operated().iter().any(|(id, live)| may_delete(id, live));
+                    || self.gives_up_on_operators() && self.operated().iter().any(|(id, live)| may_delete(id, live));
                 let has_pods = || !self.pods_to_delete().is_empty() || !self.skipped_pods().is_empty();
                 self.may_have_recorded_match(Part::Workloads)
                     || has_steps
@@ -146,11 +145,16 @@ impl TenantWork<'_> {
         for (id, live) in &workloads {
             self.stop_object(id, live).await?;
         }
-        // An operator may never stop a broken database, which must not keep its tenant from being removed.
-        if self.desired.intent.role == Role::Absent {
+        if self.gives_up_on_operators() {
             self.delete_operated().await?;
         }
         self.delete_pods(self.pods_to_delete()).await
+    }
+
+    /// An operator may never stop a broken database, which must not keep its tenant from being removed or restored.
+    fn gives_up_on_operators(&self) -> bool {
+        let (intent, mut patches) = (&self.desired.intent, self.desired.rendered.iter().flat_map(|rendered| rendered.stop_patches()));
+        intent.role == Role::Absent || intent.restore.stops_for_restore && patches.any(|(_, patch)| self.unstopped(patch).is_some())
     }
 
     /// Lets the next start scale up the workloads that were scaled to zero by hand, as people do before a restore or a failover.

@@ -233,6 +233,10 @@ impl TenantData for Claims {
     }
 
     async fn hold(&mut self, consistency: Consistency) -> Result<Consistency, Failed> {
+        if let Some(claim) = self.listed.1.iter().find(|claim| claim.metadata.deletion_timestamp.is_some()) {
+            let why = "is being deleted, so no further pod can read it: set its PersistentVolume to Retain";
+            return Err(Failed::Refused(format!("claim {} {why}", claim.name_any())));
+        }
         let may_write = consistency == Consistency::Live;
         if may_write && let Some(snapshots) = self.plan_snapshots().await? {
             return self.hold_with(snapshots).await;

@@ -4,7 +4,7 @@ use super::MAX_LISTED;
 use super::versions::return_version;
 use crate::model::backup::{BackupCommand, Point, RolloutWork};
 use crate::model::rollout::{MemberStatus, Rollout, Skip, Start};
-use crate::model::{Desired, Kind, Millis, Rejection, Tenant, TenantId, Timestamp, in_use};
+use crate::model::{Desired, FeatureLevel, Kind, Millis, Rejection, Tenant, TenantId, Timestamp, in_use};
 use crate::rules::backup::{check_backup, why_paused};
 use crate::state::State;
 
@@ -58,6 +58,11 @@ fn refusal(tenant: &Tenant, problem: &str) -> Rejection {
 
 fn request_for(state: &State, tenant: &Tenant, is_undo: bool) -> Result<BackupCommand, Rejection> {
     let request = if is_undo {
+        // A restored service may have forgotten that this undo has happened.
+        let diverged = state.trouble_of(tenant.id).filter(|it| it.undone_class_change().is_some());
+        if let Some(trouble) = diverged.filter(|_| state.level() >= FeatureLevel::RESTORES_AFTER_MOVES) {
+            return Err(refusal(tenant, &trouble.why));
+        }
         let saved = state.backups_of(tenant.id).and_then(|it| it.extras.before_rollout.clone());
         let point = saved.filter(|point| Some(point.class.1.as_str()) == return_version(state, tenant));
         let lack = || refusal(tenant, "no `rollout --backup` has saved it; use `roadstead restore --at`, or undo without --restore");
