@@ -1,4 +1,4 @@
-//! A database of CloudNativePG is damaged, so that its operator does not stop it. Later, its namespace is deleted.
+//! A database of CloudNativePG is damaged, so that its operator does not stop it. Later, its namespace is deleted, and it is cloned.
 
 use anyhow::{Context, Result, ensure};
 use roadstead_tests::process::until;
@@ -42,5 +42,10 @@ async fn live(fleet: &Fleet, site: &Site) -> Result<()> {
     .await?;
     fleet.run("restore acme --accept-loss --wait")?;
     assert_eq!(query("table notes")?.trim(), "saved");
+
+    fleet.run("clone acme twin --wait")?;
+    let twin = fleet.namespace("twin")?;
+    let uri = site.kubectl(&format!("-n {twin} get secret db-app -o go-template={{{{.data.uri|base64decode}}}}"))?;
+    assert!(uri.contains(&format!("@db-rw.{twin}:")), "the clone's Secret names another database");
     Ok(())
 }

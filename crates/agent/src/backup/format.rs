@@ -3,8 +3,12 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::ByteString;
+use prost::Message;
+use roadstead_api::v1;
+use roadstead_class::namespace_of;
 use roadstead_core::model::backup::{Cause, Consistency, Point};
 use roadstead_core::model::{Epoch, Incarnation, Name, Revision, Shape, Timestamp};
+use roadstead_wire::values::tenant_id;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -38,6 +42,14 @@ pub(crate) struct Declared {
     pub(crate) epoch: Epoch,
     /// The version and the values of each given secret.
     pub(crate) given: BTreeMap<String, (Revision, BTreeMap<String, ByteString>)>,
+}
+
+impl Declared {
+    /// The namespace that the tenant had, unless it was adopted.
+    pub(super) fn namespace(&self) -> Option<String> {
+        let tenant = v1::Tenant::decode(&*self.tenant.0).ok()?;
+        Some(namespace_of(&Name::new(&tenant.name).ok()?, tenant_id(&tenant.uid)?))
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -79,6 +91,8 @@ pub(super) struct Snapshot {
     pub(super) id: String,
     #[serde(default)]
     tags: Vec<String>,
+    #[serde(default)]
+    summary: Value,
 }
 
 /// The tag that all snapshots of a backup have.
@@ -101,6 +115,12 @@ impl Snapshot {
     pub(super) fn backup(&self) -> Option<(Revision, Timestamp)> {
         let [incarnation, index, time] = self.tag("backup")?.split('.').collect::<Vec<_>>()[..] else { return None };
         Some((Revision { incarnation: Incarnation(incarnation.parse().ok()?), index: index.parse().ok()? }, Timestamp(time.parse().ok()?)))
+    }
+
+    /// When its backup began, and when its last file was read, in seconds since 1970.
+    pub(super) fn seconds(&self) -> Option<(i64, i64)> {
+        let ended: jiff::Timestamp = self.summary["backup_end"].as_str()?.parse().ok()?;
+        Some(((self.backup()?.1.0 / 1000).try_into().ok()?, ended.as_second()))
     }
 
     /// `None` unless this is a manifest. Words of a later release get the most careful meaning.
@@ -126,7 +146,7 @@ mod tests {
     use super::*;
 
     fn read(tags: &str) -> Option<Point> {
-        Snapshot { id: String::new(), tags: tags.split(',').map(str::to_owned).collect() }.point()
+        Snapshot { id: String::new(), summary: Value::Null, tags: tags.split(',').map(str::to_owned).collect() }.point()
     }
 
     proptest! {

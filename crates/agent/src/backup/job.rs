@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::format::{Files, MANIFEST, Snapshot};
+use super::late_writes::may_be_missed;
 use super::restic::{DISCARD, Error, LOCKED, NO_REPOSITORY, Repository, Restic, WRONG_PASSWORD};
 use super::unpack::{empty, unpack};
 use crate::failed::Failed;
@@ -29,6 +30,9 @@ pub enum Job {
         /// Whether the tenant may delete files meanwhile.
         #[serde(default)]
         is_in_use: bool,
+        /// Whether files are read even if they seem unchanged.
+        #[serde(default)]
+        reads_all: bool,
     },
     Commit {
         manifest: Value,
@@ -83,7 +87,7 @@ impl Job {
                     listed => Ok(serde_json::from_slice(&listed?)?),
                 };
             }
-            Self::Save { volume, tag, is_in_use } => return Ok(json!(save(restic, volume, tag, *is_in_use).await?)),
+            Self::Save { volume, tag, is_in_use, reads_all } => return Ok(json!(save(restic, volume, tag, *is_in_use, *reads_all).await?)),
             Self::TryLock => drop(restic.run_locking(&["snapshots"], &[]).await?),
             Self::Manifest(tag) => return Ok(serde_json::from_slice(&manifest(restic, tag).await?)?),
             Self::LastManifest => {
@@ -139,7 +143,7 @@ fn without_files(volume: &Path) -> io::Result<Files> {
     fs::metadata(volume).map(|top| Files { snapshot: None, bytes: 0, top: [top.uid(), top.gid(), top.mode()] })
 }
 
-async fn save(restic: &Restic<'_>, volume: &str, tag: &str, is_in_use: bool) -> Result<Files, Error> {
+async fn save(restic: &Restic<'_>, volume: &str, tag: &str, is_in_use: bool, reads_all: bool) -> Result<Files, Error> {
     #[derive(Deserialize)]
     struct Summary {
         snapshot_id: String,
@@ -153,9 +157,9 @@ async fn save(restic: &Restic<'_>, volume: &str, tag: &str, is_in_use: bool) -> 
     let identity = || fs::metadata(restic.folder).map(|top| (top.dev(), top.ino()));
     let before = identity()?;
     // The volume's path changes with each pod, so the host alone finds the previous snapshot.
-    let backup = ["backup", "--host", volume, "--group-by=host", "--tag", tag, "."];
-    let result = match restic.run_locking(&backup, &[]).await {
-        Err(error) if error.is_of_other_snapshot() => restic.run_locking(&[&backup[..], &["--force"]].concat(), &[]).await,
+    let backup = |reads_all| ["backup", "--host", volume, "--group-by=host", "--tag", tag, if reads_all { "--force" } else { "--" }, "."];
+    let result = match restic.run_locking(&backup(reads_all || may_be_missed(restic, volume).await?), &[]).await {
+        Err(error) if error.is_of_other_snapshot() => restic.run_locking(&backup(true), &[]).await,
         result => result,
     };
     let output = match result {

@@ -2,13 +2,14 @@
 //!
 //! A backup is one restic snapshot for each volume, and a last one with the manifest. Without its manifest, a backup does not exist.
 //!
-//! Modules in reading order: `restic` (runs the program), `format` (manifest and tags), `unpack` (a snapshot's files), `job` (what runs
-//! beside the volumes), `hook` (the class's command), `session` (whole backups and restores, for every kind of cluster),
+//! Modules in reading order: `restic` (runs the program), `format` (manifest and tags), `unpack` (a snapshot's files), `late_writes`,
+//! `job` (what runs beside the volumes), `hook` (the class's command), `session` (whole backups and restores, for every kind of cluster),
 //! `reading` (a repository without a cluster).
 
 mod restic;
 mod format;
 mod unpack;
+mod late_writes;
 mod job;
 mod hook;
 mod session;

@@ -174,7 +174,9 @@ impl Restic<'_> {
         let why = match status.code() {
             Some(0) => return Ok(output),
             Some(WRONG_PASSWORD) => NO_KEY.to_owned(),
-            Some(NO_REPOSITORY) => "its repository is gone: put it back, or give the tenant another store".to_owned(),
+            Some(NO_REPOSITORY) => {
+                "its repository is gone: put it back; for new backups, you can also give the tenant another store".to_owned()
+            }
             Some(LOCKED) => format!("a lock is in the way until 30 minutes after its process has ended: {}", messages(&errors)),
             _ if [DAMAGED_SNAPSHOT, "invalid data"].iter().all(|text| messages(&errors).contains(text)) => {
                 format!("a file in the repository's folder `snapshots` is damaged; delete it: {}", messages(&errors))

@@ -33,7 +33,7 @@ pub trait TenantData: Send {
     async fn use_scratch(&mut self, volumes: Vec<String>) -> Result<bool, Failed>;
     /// Creates the volumes that are missing or lost, makes all of them writable, and writes the secrets. Returns the tenant's volumes that
     /// `contents` lacks. A later class version has added them.
-    async fn receive(&mut self, contents: &Contents) -> Result<Vec<String>, Failed>;
+    async fn receive(&mut self, contents: &Contents, old_namespace: Option<String>) -> Result<Vec<String>, Failed>;
     /// Returns the note beside the volumes about the last restore. If it is the first text of `change`, it atomically becomes the second.
     async fn swap_note(&mut self, change: Option<(&str, &str)>) -> Result<String, Failed>;
     /// Runs a call where it reaches this volume.
@@ -64,10 +64,11 @@ impl Session {
         }
         point.consistency = self.data.hold(point.consistency).await?;
         let is_in_use = matches!(point.consistency, Consistency::Live | Consistency::Hook);
+        let reads_all = point.cause == Cause::Replaced || known.newest.is_none();
         for volume in contents.volumes.keys() {
             files.insert(
                 volume.clone(),
-                self.run(Some(volume), Job::Save { volume: volume.clone(), tag: backup_tag(point), is_in_use }).await?,
+                self.run(Some(volume), Job::Save { volume: volume.clone(), tag: backup_tag(point), is_in_use, reads_all }).await?,
             );
         }
         self.data.release().await?;
@@ -136,7 +137,7 @@ impl Session {
         let found = self.data.swap_note(None).await?;
         if found != written {
             self.note(&found, &writing).await?;
-            let later = self.data.receive(&contents).await?.into_iter().map(|volume| (volume, Job::Empty));
+            let later = self.data.receive(&contents, declared.namespace()).await?.into_iter().map(|volume| (volume, Job::Empty));
             let jobs: Vec<_> = files.into_iter().map(|(volume, files)| (volume, Job::Fill(files))).chain(later).collect();
             for (volume, job) in jobs {
                 self.note(&writing, &writing).await?;

@@ -94,11 +94,20 @@ fn notes_on_backups(state: &State, plan: &Plan) -> Vec<String> {
             changed.count() + 1
         )
     });
+    let has_failed = |name: &str| {
+        let record = state.tenant(name).and_then(|tenant| state.backups_of(tenant.id));
+        record.is_some_and(|it| it.failure.is_some() || it.failed_verification().is_some())
+    };
+    let mut failed = points.iter().filter(|(_, name)| has_failed(name.as_str()));
+    let failed = failed.next().map(|(_, name)| {
+        let risk = "check their repositories first, because a restore that has begun cannot be aborted";
+        format!("tenants whose last backup or trial restore has failed: {}, such as {name}; {risk}", failed.count() + 1)
+    });
     let twice = points.iter().find_map(|(_, name)| {
         let (namespace, cluster) = orphan_named(state, name.as_str())?;
         Some(format!(
             "a later tenant with the name {name} may run as the orphan {namespace} in {cluster}: --restore starts the earlier one"
         ))
     });
-    oldest.into_iter().chain(live).chain(moving).chain(changed).chain(twice).collect()
+    oldest.into_iter().chain(live).chain(moving).chain(changed).chain(failed).chain(twice).collect()
 }

@@ -129,3 +129,16 @@ fn portable(name: &str, secret: Secret, keeps_all: bool) -> Secret {
     let metadata = ObjectMeta { name: Some(name.to_owned()), annotations, labels, ..ObjectMeta::default() };
     Secret { metadata, data: secret.data, type_: secret.type_, ..Secret::default() }
 }
+
+/// Replaces a text in the received Secrets, except in certificates and in values that are no text.
+pub(super) fn replace_in_values(received: &mut BTreeMap<String, String>, old: &str, new: &str) {
+    for (_, text) in received.iter_mut().filter(|(key, _)| key.starts_with(OTHER_PREFIX)) {
+        let Ok(mut secret) = serde_json::from_str::<Secret>(text) else { continue };
+        for value in secret.data.iter_mut().flat_map(BTreeMap::values_mut) {
+            if let Ok(readable) = str::from_utf8(&value.0) {
+                value.0 = readable.replace(old, new).into_bytes();
+            }
+        }
+        *text = json!(secret).to_string();
+    }
+}

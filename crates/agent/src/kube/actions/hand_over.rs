@@ -10,6 +10,7 @@ use roadstead_class::{EPOCH_LABEL, RECORD_CONFIG_MAP, SecretSource, TENANT_LABEL
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
+use super::created_secrets::replace_in_values;
 use super::work::TenantWork;
 use crate::interpreter::Failed;
 use crate::kube::copies::MOVE_MANAGER;
@@ -61,6 +62,11 @@ impl TenantWork<'_> {
         others.insert(LOST_SECRETS.to_owned(), json!(self.lost_secrets(&all).await?).to_string());
         all.insert(OTHERS.to_owned(), others);
         Ok(all)
+    }
+
+    /// Operators write addresses into their Secrets. With the old namespace in them, a clone would use the original's database.
+    pub(crate) fn rename_namespace(&self, received: &mut SecretData, old: &str) {
+        received.get_mut(OTHERS).into_iter().for_each(|others| replace_in_values(others, old, &self.namespace));
     }
 
     /// Writes only the received Secrets that the agent has not generated.

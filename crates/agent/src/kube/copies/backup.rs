@@ -259,9 +259,9 @@ impl TenantData for Claims {
         self.mount(&self.listed.0.clone(), &empty, true).await.map(|()| true)
     }
 
-    async fn receive(&mut self, contents: &Contents) -> Result<Vec<String>, Failed> {
+    async fn receive(&mut self, contents: &Contents, old_namespace: Option<String>) -> Result<Vec<String>, Failed> {
         let parsed = serde_json::from_value(json!([Vec::from_iter(contents.volumes.values()), contents.secrets]));
-        let (all, secrets): (Vec<MovingVolume>, SecretData) =
+        let (all, mut secrets): (Vec<MovingVolume>, SecretData) =
             parsed.map_err(|_| Failed::Refused("this is no backup of a Kubernetes cluster".to_owned()))?;
         self.check_may_write().await?;
         TenantWork::new(&self.pods.writer, &self.desired).take_over_stop().await?;
@@ -269,7 +269,11 @@ impl TenantData for Claims {
         TenantWork::new(&self.pods.writer, &self.desired).forget_lost(&all).await?;
         let later = self.later_volumes(contents).await?;
         self.mount(&[all, later.clone()].concat(), &StandIns::new(), false).await?;
-        TenantWork::new(&self.pods.writer, &self.desired).put_received_secrets(&secrets).await?;
+        let work = TenantWork::new(&self.pods.writer, &self.desired);
+        if let Some(old) = old_namespace {
+            work.rename_namespace(&mut secrets, &old);
+        }
+        work.put_received_secrets(&secrets).await?;
         Ok(later.into_iter().map(|volume| volume.name).collect())
     }
 

@@ -8,12 +8,11 @@ use roadstead_wire::backup::tenant_of_repository;
 use super::gone::Gone;
 use super::keys::KeyFiles;
 use super::restoring::{choose, follow, warn_if_live};
-use super::{status_of, tenant_name};
+use super::tenant_name;
 use crate::connection::Connection;
 use crate::failure::{Exit, Failure};
 use crate::output::backups::{document, phrase, time};
 use crate::output::flags::Report;
-use crate::output::print_note;
 use crate::verbs::moves::move_to;
 use crate::verbs::settling::until_settled;
 use crate::verbs::waiting::{WAIT_FLAGS, WaitFlags, Waiting};
@@ -105,9 +104,6 @@ impl Restore {
             _ => failure,
         })?;
         let (backup, dry_run) = (choose(client, &tenant, self.at).await?, self.dry_run || !self.accept_loss);
-        if let Some(trial) = status_of(&tenant).verified.filter(|it| !it.error.is_empty() && it.backup_time == backup.time) {
-            print_note!("warning: the trial restore of this backup has failed: {}", trial.error);
-        }
         let request = v1::RestoreTenantRequest {
             request_id: request_id(),
             tenant: tenant.name,

@@ -34,6 +34,11 @@ pub(super) async fn choose(client: &Client, tenant: &v1::Tenant, at: Option<jiff
         }
         Some(at) => last_at(&backups_of(client, name).await?, at),
     };
+    if let Some(trial) =
+        status.verified.filter(|it| !it.error.is_empty() && found.as_ref().is_some_and(|found| found.time == it.backup_time))
+    {
+        print_note!("warning: the trial restore of this backup has failed: {}", trial.error);
+    }
     found.ok_or_else(|| {
         Failure::new(Exit::NotFound, format!("tenant/{name} has no such backup")).hint(format!("see `roadstead get backups {name}`"))
     })
