@@ -71,7 +71,7 @@ impl Backups {
         self.tenants.retain(|id, progress| {
             let tenant = intent.tenants.iter().find(|tenant| (tenant.id, tenant.epoch) == (*id, progress.epoch));
             let Some((tenant, backup)) = tenant.zip(backups.get(id)) else { return false };
-            progress.job.take_if(|job| !job.work.is_wanted(tenant, backup));
+            progress.job.take_if(|job| !job.work.is_wanted(job.backup.revision, tenant, backup));
             progress.unconfirmed.retain(|news| backup.record.lacks(news));
             true
         });

@@ -10,7 +10,8 @@ metadata: {name: bank}
 spec:
   version: 1.0.0
   requests: {cpu: 100m, memory: 256Mi, pods: 1, largestPod: {cpu: 100m, memory: 256Mi}}
-  volumes: [{name: data, size: 512Mi}, {name: wal, size: 512Mi}]
+  # No pod uses `dumps`, so its claim stays unbound.
+  volumes: [{name: data, size: 512Mi}, {name: wal, size: 512Mi}, {name: dumps, size: 64Mi}]
   manifests: [postgres.yaml]
   backup: {store: vault, every: 24h}
   # The hook locks nothing, so only the snapshots make the backups usable.

@@ -37,10 +37,12 @@ async fn every_backup_of_a_busy_database_is_intact_and_the_last_one_survives_the
     try_clone_and_erase(&fleet, &source, &target, &acknowledged[BACKUPS - 1]).with_context(|| source.state() + &target.state())?;
     until("only the tenant's own claims remain", || async {
         let left = source.kubectl("get -A pvc,volumesnapshots,volumegroupsnapshots -o name")?;
-        ensure!(left.lines().eq(["persistentvolumeclaim/data", "persistentvolumeclaim/wal"]), "{left}");
+        ensure!(left.lines().eq(["data", "dumps", "wal"].map(|name| format!("persistentvolumeclaim/{name}"))), "{left}");
         Ok(())
     })
     .await?;
+    let phases = source.kubectl("get -A pvc -o jsonpath={.items[*].status.phase}")?;
+    ensure!(phases == "Bound Pending Bound", "a backup has bound a claim: {phases}");
 
     drop(source);
     fail_over(&fleet).await.with_context(|| target.state())?;

@@ -76,19 +76,21 @@ pub(super) fn parsed<T: DeserializeOwned>(answer: Value) -> Result<T, Failed> {
 }
 
 /// The files of one volume.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Files {
     /// `None` for an empty volume, of which restic makes no snapshot.
     pub(super) snapshot: Option<String>,
     pub(super) bytes: u64,
-    /// Owner, group and mode of the top folder, which is no part of the snapshot.
-    pub(super) top: [u32; 3],
+    /// Owner, group and mode of the top folder, which is no part of the snapshot; `None` if the volume had no storage yet.
+    pub(super) top: Option<[u32; 3]>,
 }
 
 /// An entry of `restic snapshots`.
 #[derive(Debug, Deserialize)]
 pub(super) struct Snapshot {
     pub(super) id: String,
+    /// The snapshot from which unchanged files were taken.
+    pub(super) parent: Option<String>,
     #[serde(default)]
     tags: Vec<String>,
     #[serde(default)]
@@ -117,10 +119,9 @@ impl Snapshot {
         Some((Revision { incarnation: Incarnation(incarnation.parse().ok()?), index: index.parse().ok()? }, Timestamp(time.parse().ok()?)))
     }
 
-    /// When its backup began, and when its last file was read, in seconds since 1970.
-    pub(super) fn seconds(&self) -> Option<(i64, i64)> {
-        let ended: jiff::Timestamp = self.summary["backup_end"].as_str()?.parse().ok()?;
-        Some(((self.backup()?.1.0 / 1000).try_into().ok()?, ended.as_second()))
+    /// When its last file was read.
+    pub(super) fn ended(&self) -> Option<jiff::Timestamp> {
+        self.summary["backup_end"].as_str()?.parse().ok()
     }
 
     /// `None` unless this is a manifest. Words of a later release get the most careful meaning.
@@ -146,7 +147,7 @@ mod tests {
     use super::*;
 
     fn read(tags: &str) -> Option<Point> {
-        Snapshot { id: String::new(), summary: Value::Null, tags: tags.split(',').map(str::to_owned).collect() }.point()
+        Snapshot { id: String::new(), parent: None, summary: Value::Null, tags: tags.split(',').map(str::to_owned).collect() }.point()
     }
 
     proptest! {

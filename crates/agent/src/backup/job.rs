@@ -5,12 +5,13 @@ use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::Path;
 
+use roadstead_core::model::Timestamp;
 use roadstead_seal::repository::key_text;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::format::{Files, MANIFEST, Snapshot};
-use super::late_writes::may_be_missed;
+use super::late_writes;
 use super::restic::{DISCARD, Error, LOCKED, NO_REPOSITORY, Repository, Restic, WRONG_PASSWORD};
 use super::unpack::{empty, unpack};
 use crate::failed::Failed;
@@ -30,9 +31,8 @@ pub enum Job {
         /// Whether the tenant may delete files meanwhile.
         #[serde(default)]
         is_in_use: bool,
-        /// Whether files are read even if they seem unchanged.
-        #[serde(default)]
-        reads_all: bool,
+        /// When the tenant's previous backup began. Without it, files are read even if they seem unchanged.
+        previous: Option<Timestamp>,
     },
     Commit {
         manifest: Value,
@@ -87,7 +87,7 @@ impl Job {
                     listed => Ok(serde_json::from_slice(&listed?)?),
                 };
             }
-            Self::Save { volume, tag, is_in_use, reads_all } => return Ok(json!(save(restic, volume, tag, *is_in_use, *reads_all).await?)),
+            Self::Save { volume, tag, is_in_use, previous } => return Ok(json!(save(restic, volume, tag, *is_in_use, *previous).await?)),
             Self::TryLock => drop(restic.run_locking(&["snapshots"], &[]).await?),
             Self::Manifest(tag) => return Ok(serde_json::from_slice(&manifest(restic, tag).await?)?),
             Self::LastManifest => {
@@ -112,7 +112,7 @@ impl Job {
             // The cache would hide damage in the store.
             Self::Read(snapshot) => drop(restic.run(&["dump", "--no-lock", "--no-cache", DISCARD, "--", snapshot, "/"], &[]).await?),
             Self::Fill(files) => fill(restic, files).await?,
-            Self::Empty => fill(restic, &without_files(restic.folder)?).await?,
+            Self::Empty => fill(restic, &Files::default()).await?,
             Self::Forget(ids) => {
                 let arguments: Vec<&str> = ["forget", "--prune", "--"].into_iter().chain(ids.iter().map(String::as_str)).collect();
                 // The next backup tries again.
@@ -139,35 +139,43 @@ async fn manifest(restic: &Restic<'_>, tag: &str) -> Result<Vec<u8>, Error> {
     }
 }
 
-fn without_files(volume: &Path) -> io::Result<Files> {
-    fs::metadata(volume).map(|top| Files { snapshot: None, bytes: 0, top: [top.uid(), top.gid(), top.mode()] })
+fn top_of(volume: &Path) -> io::Result<[u32; 3]> {
+    fs::metadata(volume).map(|top| [top.uid(), top.gid(), top.mode()])
 }
 
-async fn save(restic: &Restic<'_>, volume: &str, tag: &str, is_in_use: bool, reads_all: bool) -> Result<Files, Error> {
+async fn save(restic: &Restic<'_>, volume: &str, tag: &str, is_in_use: bool, previous: Option<Timestamp>) -> Result<Files, Error> {
     #[derive(Deserialize)]
     struct Summary {
         snapshot_id: String,
         total_bytes_processed: u64,
     }
-    let empty = without_files(restic.folder)?;
+    let (empty, began) = (Files { top: Some(top_of(restic.folder)?), ..Files::default() }, jiff::Timestamp::now());
     if fs::read_dir(restic.folder)?.next().is_none() {
         return Ok(empty);
     }
     // Files also vanish if the volume is unmounted.
     let identity = || fs::metadata(restic.folder).map(|top| (top.dev(), top.ino()));
     let before = identity()?;
-    // The volume's path changes with each pod, so the host alone finds the previous snapshot.
-    let backup = |reads_all| ["backup", "--host", volume, "--group-by=host", "--tag", tag, if reads_all { "--force" } else { "--" }, "."];
-    let result = match restic.run_locking(&backup(reads_all || may_be_missed(restic, volume).await?), &[]).await {
-        Err(error) if error.is_of_other_snapshot() => restic.run_locking(&backup(true), &[]).await,
-        result => result,
+    let back_up = |flag: &'static str| async move {
+        // The volume's path changes with each pod, so the host alone finds the previous snapshot.
+        let output = match restic.run_locking(&["backup", "--host", volume, "--group-by=host", "--tag", tag, flag, "."], &[]).await {
+            Err(Error { usable: Some(output), .. }) if is_in_use && identity()? == before => output,
+            result => result?,
+        };
+        Ok::<Summary, Error>(serde_json::from_slice(&output)?)
     };
-    let output = match result {
-        Err(Error { usable: Some(output), .. }) if is_in_use && identity()? == before => output,
-        result => result?,
-    };
-    let summary: Summary = serde_json::from_slice(&output)?;
-    Ok(Files { snapshot: Some(summary.snapshot_id), bytes: summary.total_bytes_processed, ..empty })
+    let files = |it: Summary| Files { snapshot: Some(it.snapshot_id), bytes: it.total_bytes_processed, ..empty };
+    if let Some(previous) = previous {
+        let between = jiff::Timestamp::from_millisecond(previous.0.try_into()?)?..began;
+        match back_up("--").await {
+            Ok(made) if matches!(late_writes::are_saved(restic, &made.snapshot_id, between).await, Ok(true)) => {
+                return Ok(files(made));
+            }
+            Err(error) if !error.is_of_other_snapshot() => return Err(error),
+            Ok(_) | Err(_) => {}
+        }
+    }
+    back_up("--force").await.map(files)
 }
 
 async fn erase(restic: &Restic<'_>) -> Result<(), Error> {
@@ -182,7 +190,8 @@ async fn erase(restic: &Restic<'_>) -> Result<(), Error> {
 }
 
 async fn fill(restic: &Restic<'_>, files: &Files) -> Result<(), Error> {
-    let (folder, [owner, group, mode]) = (restic.folder.to_owned(), files.top);
+    let folder = restic.folder.to_owned();
+    let [owner, group, mode] = files.top.map_or_else(|| top_of(&folder), Ok)?;
     match &files.snapshot {
         Some(snapshot) => unpack(restic, snapshot, &[]).await?,
         None => empty(&folder).await?,

@@ -27,6 +27,10 @@ pub trait TenantData: Send {
     }
     /// Makes the listed volumes readable. If the tenant may write, as `Live` says, uses its hook and snapshots. Returns what that achieves.
     async fn hold(&mut self, consistency: Consistency) -> Result<Consistency, Failed>;
+    /// Whether a listed volume has no storage yet, so that [`Self::hold`] has left it out.
+    fn is_blank(&self, _volume: &str) -> bool {
+        false
+    }
     /// Ends the hook after the files were read.
     async fn release(&mut self) -> Result<(), Failed>;
     /// Lets calls reach empty, temporary volumes with these names. Returns false if the cluster cannot make them.
@@ -64,12 +68,11 @@ impl Session {
         }
         point.consistency = self.data.hold(point.consistency).await?;
         let is_in_use = matches!(point.consistency, Consistency::Live | Consistency::Hook);
-        let reads_all = point.cause == Cause::Replaced || known.newest.is_none();
+        let previous = known.newest.as_ref().filter(|_| point.cause != Cause::Replaced).map(|newest| newest.time);
         for volume in contents.volumes.keys() {
-            files.insert(
-                volume.clone(),
-                self.run(Some(volume), Job::Save { volume: volume.clone(), tag: backup_tag(point), is_in_use, reads_all }).await?,
-            );
+            let job = Job::Save { volume: volume.clone(), tag: backup_tag(point), is_in_use, previous };
+            let saved = if self.data.is_blank(volume) { Files::default() } else { self.run(Some(volume), job).await? };
+            files.insert(volume.clone(), saved);
         }
         self.data.release().await?;
         // restic does not write a block again that the store has, even a damaged one.
@@ -169,8 +172,9 @@ impl Session {
 
     /// Restores a backup into scratch volumes, and compares the files with their hashes. Without such volumes, only reads it.
     pub(crate) async fn verify(&mut self, point: &Point) -> Result<(), Failed> {
-        let files = self.manifest(point).await?.files;
-        if !self.data.use_scratch(files.keys().cloned().collect()).await? {
+        let mut files = self.manifest(point).await?.files;
+        files.retain(|_, files| files.snapshot.is_some());
+        if files.is_empty() || !self.data.use_scratch(files.keys().cloned().collect()).await? {
             return self.read(&files).await;
         }
         for (volume, snapshot) in files.into_iter().filter_map(|(volume, files)| Some((volume, files.snapshot?))) {

@@ -16,7 +16,7 @@ use roadstead_core::model::backup::{BackupIntent, Cause, News, Repository, Resto
 use roadstead_core::model::intent::TenantIntent;
 use roadstead_core::model::{Epoch, Revision, TenantId, Timestamp};
 use roadstead_core::reconcile::backup::{RESTORES_AT_ONCE, Work, failed_stop, next};
-use roadstead_core::reconcile::{Step, TenantSeen};
+use roadstead_core::reconcile::{Condition, Step, TenantSeen};
 use roadstead_seal::ClusterKey;
 use roadstead_seal::repository::{create, seal_password};
 use roadstead_wire::backup::wall_time;
@@ -34,6 +34,8 @@ use crate::interpreter::{DesiredTenant, Interpreter};
 const AT_ONCE: [usize; 2] = [4, RESTORES_AT_ONCE];
 /// The pause after a failure, for backups and for restores. A new request ends it.
 const RETRY_AFTER: [Duration; 2] = [Duration::from_secs(60), Duration::from_secs(10)];
+/// For how long the schedule waits for a restored tenant to start. A backup would end the holders that keep its disks attached.
+const START_WITHIN: Duration = Duration::from_secs(300);
 /// A report takes no further news above this size, because the end of a restore carries secrets.
 const MAX_REPORT_BYTES: usize = 256 << 10;
 
@@ -61,6 +63,8 @@ struct Known {
     failed: Option<(Work, Revision, Instant)>,
     /// The restore for which the tenant stops, and when the class expects the end of that stop.
     stop_due: Option<(Revision, Timestamp)>,
+    /// When a restore has written the volumes.
+    restored: Option<Instant>,
 }
 
 /// Dropping this value ends the work.
@@ -92,9 +96,9 @@ impl Backups {
         self.has_turn = true;
         self.tenants.retain(|id, known| {
             let Some((tenant, backup, _)) = intent.backup_of(*id).filter(|it| it.0.intent.epoch == known.epoch) else { return false };
-            known
-                .running
-                .take_if(|running| !running.work.is_wanted(&tenant.intent, backup) || running.intent.borrow().store != backup.store);
+            known.running.take_if(|running| {
+                !running.work.is_wanted(running.revision, &tenant.intent, backup) || running.intent.borrow().store != backup.store
+            });
             known.successor.take_if(|new| new.store != backup.store.name || !backup.record.lacks(&News::Repository(new.clone())));
             known.running.iter().for_each(|running| drop(running.intent.send_replace(backup.clone())));
             known.unconfirmed.retain(|news| match news {
@@ -144,6 +148,10 @@ impl Backups {
                 matches!(work, Work::BackUp(Cause::Scheduled, _) | Work::Verify(Cause::Scheduled)),
                 if lane(work) == 0 { 0 } else { priority },
             );
+            let is_starting = matches!(step.condition, Condition::Progressing(_));
+            if is_scheduled && is_starting && known.restored.is_some_and(|at| at.elapsed() < START_WITHIN) {
+                continue;
+            }
             due.push((
                 (known.failed.map(|it| it.2), is_scheduled, Reverse(priority), newest.map(|it| it.time)),
                 work,
@@ -193,6 +201,7 @@ impl Backups {
         for news in news {
             let has_failed = matches!(news, News::Failed(..) | News::Stage(.., Err(_)));
             known.failed = has_failed.then(|| (running.work, running.revision, Instant::now()));
+            known.restored = matches!(news, News::Stage(_, RestoreStage::Write, Ok(_))).then(Instant::now);
             known.unconfirmed.retain(|old| discriminant(old) != discriminant(&news) && !matches!(old, News::Failed(..)));
             if matches!(news, News::Made(..)) && !known.unconfirmed.iter().any(|old| matches!(old, News::Repository(_))) {
                 known.unconfirmed.extend(known.successor.clone().map(News::Repository));

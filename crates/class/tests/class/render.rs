@@ -249,6 +249,16 @@ fn denied_addresses_are_excluded_from_egress() {
 }
 
 #[test]
+fn a_tenant_that_is_denied_egress_reaches_only_its_own_pods_and_dns() {
+    let class = class_of(json!({"network": {"egress": [{"cidr": "0.0.0.0/0"}]}}), "").unwrap();
+    let mut tenant = fixtures::tenant(&class, &json!({}));
+    tenant.deny_egress = true;
+    let rendered = render(&class, &tenant, &fixtures::site()).unwrap();
+    let allowing = rendered.parts.values().flatten().filter(|it| it.body["spec"]["egress"].is_array());
+    assert_eq!(Vec::from_iter(allowing.map(|it| it.id.name.as_str())), ["within", "dns"]);
+}
+
+#[test]
 fn dns_is_allowed_to_the_configured_servers_only() {
     let class = class_of(json!({}), "").unwrap();
     let dns = |addresses: &[&str]| {

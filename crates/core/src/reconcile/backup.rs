@@ -30,10 +30,12 @@ pub enum Work {
 }
 
 impl Work {
-    /// Whether work that has begun in the tenant's present epoch may go on.
+    /// Whether work that has begun in the tenant's present epoch, at the revision `began` of its backups, may go on.
     #[must_use]
-    pub fn is_wanted(self, tenant: &TenantIntent, backup: &BackupIntent) -> bool {
+    pub fn is_wanted(self, began: Revision, tenant: &TenantIntent, backup: &BackupIntent) -> bool {
         match self {
+            // The backup would name the earlier class version, but have data that the later one has migrated.
+            Self::BackUp(..) | Self::Verify(_) if tenant.restore.class_set_at > began => false,
             Self::BackUp(_, consistency) => backup.policy.is_some() && (consistency == Consistency::Live || tenant.role == Role::Stopped),
             Self::Restore(id, stage) => backup.record.restoring().is_some_and(|it| (it.id, it.stage) == (id, stage)),
             Self::Verify(_) => backup.policy.is_some(),

@@ -107,10 +107,12 @@ impl TenantWork<'_> {
         Ok(())
     }
 
-    /// Runs the class's hook for backups in each pod of its workload. Returns the commands that hold writes back; `None` if none has run.
-    pub(crate) async fn begin_backup_hooks(&self) -> Result<Option<Vec<Hook>>, Failed> {
-        let Some(hook) = self.rendered().ok().and_then(|rendered| rendered.backup_hook.as_ref()) else { return Ok(None) };
-        let (pods, mut holding) = (Api::<Pod>::namespaced(self.writer.client.clone(), &self.namespace), None::<Vec<Hook>>);
+    /// Runs the class's hook for backups in each pod of its workload. Returns the commands that hold writes back, and whether the hook has
+    /// run in all pods. A pod that starts or ends meanwhile writes without it.
+    pub(crate) async fn begin_backup_hooks(&self) -> Result<(Vec<Hook>, bool), Failed> {
+        let Some(hook) = self.rendered().ok().and_then(|rendered| rendered.backup_hook.as_ref()) else { return Ok((Vec::new(), false)) };
+        let (pods, mut holding, mut reached) =
+            (Api::<Pod>::namespaced(self.writer.client.clone(), &self.namespace), Vec::new(), Vec::new());
         for (pod, uid) in self.running_pods(&hook.target) {
             let Some(container) = self.first_container(&pod, &uid).await? else { continue };
             let what = format!("the command of `quiesce.backup` in pod {pod}");
@@ -121,9 +123,11 @@ impl TenantWork<'_> {
                 let (errors, status) = tokio::join!(first_bytes(errors), async { status?.await });
                 result(&what, status.as_ref(), &errors)
             };
-            holding.get_or_insert_default().extend(Hook::begin(pipes, ended).await?);
+            holding.extend(Hook::begin(pipes, ended).await?);
+            reached.push((pod, uid));
         }
-        Ok(holding)
+        let is_complete = !reached.is_empty() && reached == self.pods(|pod| *pod.owner == *hook.target && !pod.ended);
+        Ok((holding, is_complete))
     }
 
     /// The name of a pod's first container; `None` if the pod does not run.

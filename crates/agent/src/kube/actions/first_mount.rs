@@ -32,11 +32,13 @@ impl TenantWork<'_> {
         let starts = |manifest: &Manifest| group(&manifest.body).is_some() && self.live(&manifest.id).is_none_or(|live| live.held_stopped);
         let rendered = self.rendered()?;
         let is_changed = is_copied && rendered.part(Part::Workloads).any(needs_group);
-        if !(is_changed || rendered.part(Part::Workloads).any(starts) && self.holds_local_volume().await?) {
+        // The holders of a backup are in the way, too.
+        let regroups = rendered.part(Part::Workloads).any(|manifest| needs_group(manifest) && !starts(manifest));
+        if !(is_changed || (regroups || rendered.part(Part::Workloads).any(starts)) && self.holds_local_volume().await?) {
             return Ok(());
         }
         let began = Instant::now();
-        if is_copied {
+        if is_copied || regroups {
             self.writer.store.change_namespace(&self.namespace, |ns| ns.first_mount = Some(began));
         }
         let has_holders = || self.read(|cluster| cluster.namespaces.get(&self.namespace).is_some_and(|ns| ns.holders().next().is_some()));

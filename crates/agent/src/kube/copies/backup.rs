@@ -19,13 +19,14 @@ use super::room::{ROOM_ANNOTATION, Room};
 use super::snapshots::{self, Snapshots};
 use super::stand_ins::{self, StandIns};
 use super::totals::Meter;
-use super::volumes::{self, MovingVolume, SAVED_ANNOTATION, is_bound, is_in_the_way, is_replacement};
+use super::volumes::{self, MovingVolume, SAVED_ANNOTATION, is_bound, is_in_the_way, is_replacement, may_have_data};
 use super::{MOVE_MANAGER, MoveSettings, guard, manifests};
 use crate::backup::{Call, Contents, Credentials, Hook, Job, TenantData};
 use crate::interpreter::{DesiredTenant, Failed};
 use crate::kube::actions::TenantWork;
 use crate::kube::cluster::KubeInterpreter;
 use crate::kube::errors;
+use crate::kube::object::labels::HOLDER_ANNOTATION;
 use crate::kube::observe::namespace::namespace_of;
 use crate::kube::record::core_object;
 use crate::kube::requests::{call, call_opt, patch_as};
@@ -137,6 +138,14 @@ impl Claims {
         self.mounted.borrow().clone().unwrap_or_else(|| Err(errors::retry("the volumes are not mounted")))
     }
 
+    /// Ends the pods of earlier work. No mounter makes them follow the tenant's pods, and the keeper leaves the pods of a busy tenant alone.
+    async fn end_mounts(&self) -> Result<(), Failed> {
+        let mut movers = self.pods.movers().await?;
+        movers.retain(|mover| mover.annotations().contains_key(HOLDER_ANNOTATION));
+        self.pods.end(&movers).await?;
+        self.pods.end(&self.pods.holders().await?).await
+    }
+
     /// Starts the mover for calls that need no volume, and returns its name.
     async fn mover_without_volumes(&self) -> Result<String, Failed> {
         let (manifest, began) = (manifests::secrets_mover(&self.settings, self.pods.tenant), Instant::now());
@@ -162,8 +171,7 @@ impl Claims {
                 return Err(errors::retry(format!("claim {name} has replaced the tenant's volume, and its deletion does not end")));
             }
             self.check_may_write().await?;
-            self.pods.end(&self.pods.movers().await?).await?;
-            self.pods.end(&self.pods.holders().await?).await?;
+            self.end_mounts().await?;
             let same = DeleteParams { preconditions: Some(Preconditions { uid, resource_version: None }), ..DeleteParams::default() };
             call_opt(&format!("PersistentVolumeClaim/{name}"), api.delete(&name, &same)).await?;
             tokio::time::sleep(RETRY_PAUSE).await;
@@ -177,9 +185,11 @@ impl Claims {
         volumes::list(&record, &[], &claims, &self.settings.storage)
     }
 
-    /// Returns whether the class's hook has run.
+    /// Returns whether the class's hook has run in all pods of its workload.
     async fn begin_hooks(&mut self) -> Result<bool, Failed> {
-        Ok(TenantWork::new(&self.pods.writer, &self.desired).begin_backup_hooks().await?.map(|hooks| self.hooks = hooks).is_some())
+        let (hooks, is_complete) = TenantWork::new(&self.pods.writer, &self.desired).begin_backup_hooks().await?;
+        self.hooks = hooks;
+        Ok(is_complete)
     }
 
     /// `None` if snapshots would make the backup no better.
@@ -192,6 +202,8 @@ impl Claims {
     }
 
     async fn hold_with(&mut self, snapshots: Snapshots) -> Result<Consistency, Failed> {
+        // A snapshot may take hours to become usable.
+        self.end_mounts().await?;
         // The keeper cleans only namespaces with this annotation.
         self.pods.annotate(ROOM_ANNOTATION, Some(json!(Room::default()).to_string())).await?;
         snapshots::remove(&self.pods).await?;
@@ -237,6 +249,9 @@ impl TenantData for Claims {
             let why = "is being deleted, so no further pod can read it: set its PersistentVolume to Retain";
             return Err(Failed::Refused(format!("claim {} {why}", claim.name_any())));
         }
+        // A holder would bind a claim without regard to the zone of the tenant's other volumes.
+        let (volumes, claims) = &mut self.listed;
+        volumes.retain(|volume| claims.iter().any(|claim| claim.name_any() == volume.name && may_have_data(claim)));
         let may_write = consistency == Consistency::Live;
         if may_write && let Some(snapshots) = self.plan_snapshots().await? {
             return self.hold_with(snapshots).await;
@@ -245,6 +260,10 @@ impl TenantData for Claims {
         // Writes must not wait for the start of pods.
         self.places().await?;
         Ok(if may_write && self.begin_hooks().await? { Consistency::Hook } else { consistency })
+    }
+
+    fn is_blank(&self, volume: &str) -> bool {
+        self.listed.0.iter().all(|held| held.name != volume)
     }
 
     async fn release(&mut self) -> Result<(), Failed> {
@@ -290,6 +309,10 @@ impl TenantData for Claims {
     }
 
     async fn run(&mut self, volume: Option<&str>, call: Call) -> Result<Value, Failed> {
+        // An erasure may run beside a move, whose pods have the same labels.
+        if self.mounter.is_empty() && !matches!(call.job, Job::Erase { .. }) {
+            self.end_mounts().await?;
+        }
         let place = self.places().await?.into_iter().find(|(name, _)| volume.is_none_or(|wanted| wanted == name));
         let (mover, mounted) = match place {
             Some((_, (mover, mounted))) => (mover, volume.map(|_| mounted)),

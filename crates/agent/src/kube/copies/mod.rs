@@ -1,8 +1,8 @@
 //! Copies the volumes of tenants that move to another cluster. Holders keep the tenant's volumes mounted, and movers copy them.
 //!
 //! Modules in reading order:
-//! - What is needed, all pure: `volumes` (which volumes move), `layout` (which pod mounts them), `scheduling` and [`manifests`] (the pods), `room`
-//!   (in the quota), `guard` (whether a target may write).
+//! - What is needed, all pure: `volumes` (which volumes move), `layout` and `operated` (which pod mounts them), `scheduling` and
+//!   [`manifests`] (the pods), `room` (in the quota), `guard` (whether a target may write).
 //! - Pods: `pods` (starts and ends them), `images` (pulls those of the tenant), `mounter` (keeps the right pods running), `keeper` (removes the
 //!   pods of ended copies).
 //! - Copying: `totals` (one result for all volumes), `connection` (orders for a mover), `stream` (one volume), `exchange` (the list of volumes),
@@ -11,6 +11,7 @@
 
 pub(crate) mod volumes;
 mod layout;
+mod operated;
 mod scheduling;
 pub mod manifests;
 pub(crate) mod room;

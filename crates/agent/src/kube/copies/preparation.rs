@@ -5,6 +5,7 @@ use serde_json::json;
 
 use super::layout::{self, Group};
 use super::manifests::holder_requests;
+use super::operated;
 use super::pods::CopyPods;
 use super::room::{ROOM_ANNOTATION, Room};
 use super::stand_ins::StandIns;
@@ -29,6 +30,7 @@ impl KubeInterpreter {
         let mut groups =
             if is_source { layout::split_exclusive(layout::groups(workloads, &copied)) } else { layout::groups(workloads, volumes) };
         groups.extend(layout::groups(workloads, &replaced).into_iter().map(|group| with_stand_ins(group, stand_ins)));
+        let groups = operated::place(groups, workloads, is_source);
 
         let (work, put_quota) = (TenantWork::new(&pods.writer, desired), Action::Put(Part::Bounds));
         self.shared.fence.allows(&put_quota).await?;

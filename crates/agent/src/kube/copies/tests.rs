@@ -54,6 +54,28 @@ fn pods_that_share_a_disk_share_a_holder() {
     assert_eq!(names(&groups(&workloads, &[volume("a", "Once"), volume("b", "Once")])), ["a b"]);
 }
 
+#[test]
+fn the_claims_of_an_operator_get_its_tolerations_and_in_a_target_one_holder_for_each_pod() {
+    let resource = |name: &str, spec: Value| Manifest {
+        id: ObjectId { api_version: "postgresql.cnpg.io/v1".to_owned(), kind: "Cluster".to_owned(), name: name.to_owned() },
+        body: json!({"spec": spec}),
+    };
+    let (tolerations, selector) = (json!([{"key": "databases", "operator": "Exists"}]), json!({"disk": "fast"}));
+    let workloads = [
+        resource("db", json!({"affinity": {"tolerations": tolerations, "nodeSelector": selector}})),
+        resource("old-db", json!({"pods": [{"nodeSelector": selector}, {"nodeSelector": {"disk": "none"}}]})),
+    ];
+    let marks = Some(volumes::Marks { labels: BTreeMap::new(), annotations: BTreeMap::new() });
+    let claims = ["db-1", "db-1-wal", "db-10", "data-old-db-1", "wal-old-db-1", "other"];
+    let claims = claims.map(|name| MovingVolume { marks: marks.clone(), ..volume(name, "Once") });
+    let [source, target] = [true, false].map(|is_source| operated::place(groups(&workloads, &claims), &workloads, is_source));
+    assert_eq!(source.len(), claims.len());
+    assert_eq!(names(&target), ["other", "db-1 db-1-wal", "db-10", "data-old-db-1 wal-old-db-1"]);
+    let rules = |group: &Group| ["tolerations", "nodeSelector"].map(|field| group.template["spec"][field].clone());
+    assert_eq!(rules(&source[0]), [tolerations.clone(), Value::Null]);
+    assert_eq!([rules(&target[1]), rules(&target[3])], [[tolerations, selector], [json!([]), Value::Null]]);
+}
+
 /// Returns how a volume is reached after each step. Each step sets the number of replicas and the pod of the workload that uses the volume.
 fn accesses(mode: &str, steps: &[(u32, Option<SlimPod>)]) -> Vec<Access> {
     accesses_of_claim("disk", mode, steps)

@@ -115,6 +115,10 @@ pub(super) fn is_bound(claim: &PersistentVolumeClaim) -> bool {
     claim.spec.as_ref().is_some_and(|spec| spec.volume_name.is_some()) && !awaits_disk(claim)
 }
 
+pub(super) fn may_have_data(claim: &PersistentVolumeClaim) -> bool {
+    is_bound(claim) || awaits_disk(claim)
+}
+
 /// Whether a move has reserved this claim for a disk that has not arrived.
 fn awaits_disk(claim: &PersistentVolumeClaim) -> bool {
     claim.annotations().contains_key(DISK_ANNOTATION) && claim.status.as_ref().and_then(|it| it.phase.as_deref()) == Some("Pending")

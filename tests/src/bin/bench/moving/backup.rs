@@ -20,6 +20,8 @@ const TENANT: &str = "db";
 const TABLE_MIB: &str = "8";
 /// Pause between two checks of the tenant.
 const POLL: Duration = Duration::from_millis(50);
+/// The second backup would compare files that changed less than 45 s before the first one.
+const FILES_AGE: Duration = Duration::from_secs(50);
 /// A backup that takes longer counts as hung.
 const TIMEOUT: Duration = Duration::from_secs(1800);
 
@@ -49,10 +51,12 @@ pub(crate) async fn run(arguments: &[String]) -> Result<Report> {
     fleet.apply(&[tenant(TENANT)])?;
     let volume = fleet.volumes(cluster)?.pop().context("the tenant has no volume")?;
     fill(&volume, settings.mib << 20, &mut 1)?;
+    let filled = tokio::time::Instant::now();
     let restic = Restic { repository: fleet.path("peer"), password: "bench".to_owned(), cache: fleet.path("cache") };
     let plain_backup = || restic.run(&volume, &["backup", "."]);
 
     let peer_first = measure(&fleet, cluster, async { restic.run(&volume, &["init"]).and_then(|()| plain_backup()) }).await?;
+    tokio::time::sleep_until(filled + FILES_AGE).await;
     let first = measure(&fleet, cluster, back_up(&fleet, "24h")).await?;
     // After this pause, the shortest schedule makes a backup due at once.
     tokio::time::sleep(Duration::from_secs(60)).await;
