@@ -3,9 +3,10 @@
 //! Agents call restic through `restic.sh`, which holds or slows a call down until the test has caused its fault.
 
 use std::fs;
+use std::io::{Read, Write};
 use std::os::unix::fs::{FileExt, symlink};
 use std::path::PathBuf;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 use roadstead_api::v1::MigrationStage;
@@ -170,6 +171,40 @@ async fn an_unreadable_file_fails_a_backup_but_a_vanished_file_does_not() -> Res
 }
 
 #[tokio::test]
+async fn a_write_that_changes_no_time_is_saved_and_other_backups_skip_unchanged_files() -> Result<()> {
+    const NAME: &str = r"[mapped]*\?";
+    // Maps a file, and writes the first byte of each line of its input there.
+    const MAPPER: &str = "import mmap, sys
+file = open(sys.argv[1], 'r+b')
+page = mmap.mmap(file.fileno(), 0)
+for line in sys.stdin:
+    page[0] = ord(line[0])
+    print(flush=True)";
+    let fleet = Fleet::start(1).await?;
+    begin_backups(&fleet).await?;
+    let file = fleet.volume(SOURCE)?.join(NAME);
+    fleet.run(&["hibernate", "acme", "--wait"])?;
+    fs::write(&file, "0")?;
+    let mut mapper = Command::new("python3").args(["-c", MAPPER]).arg(&file).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+    let (mut input, mut output) = mapper.stdin.take().zip(mapper.stdout.take()).context("no pipes")?;
+    // The second write finds the page dirty, unless Linux has written it meanwhile.
+    for text in ["1", "2"] {
+        writeln!(input, "{text}")?;
+        output.read_exact(&mut [0])?;
+        fleet.run(&BACK_UP)?;
+    }
+    drop(input);
+    mapper.wait()?;
+    assert_eq!(last_saved(&fleet, NAME)?, b"2");
+
+    fleet.run(&BACK_UP)?;
+    let all: Vec<Value> = serde_json::from_slice(&restic(&fleet, &["snapshots", "--json", "--host", "data"])?)?;
+    let summary = &all.last().context("no snapshot")?["summary"];
+    assert_eq!(summary["files_unmodified"], summary["total_files_processed"]);
+    Ok(())
+}
+
+#[tokio::test]
 async fn damaged_snapshot_files_cost_only_their_own_backup() -> Result<()> {
     let fleet = Fleet::start(1).await?;
     begin_backups(&fleet).await?;
@@ -286,15 +321,51 @@ async fn a_volume_that_is_lost_in_the_soak_time_is_restored_and_the_old_copy_sta
     has_noise(&fleet, SOURCE, &before)
 }
 
-async fn fail_over(fleet: &Fleet, lost: &str, survivor: &str) -> Result<()> {
+#[tokio::test]
+async fn a_repeated_restore_keeps_the_chosen_backup_after_a_failed_write() -> Result<()> {
+    let fleet = Fleet::start(1).await?;
+    let first = begin_backups(&fleet).await?;
+    let time = tenant(&fleet)?["status"]["backup"]["newest"]["time"].take();
+    fleet.write_noise(NOISE_BYTES)?;
+    fleet.run(&BACK_UP)?;
+    fs::write(fleet.path("fail-restore"), "the store is down")?;
+    let failure = fleet.run(&["restore", "acme", "--accept-loss", "--wait", "--at", time.as_str().context("no time")?]).err();
+    says(&failure.context("the restore has succeeded")?.to_string(), &["the store is down"])?;
+    fleet.run(&["restore", "acme", "--accept-loss"])?;
+    until_status(&fleet, "/restore/stage", "Done").await?;
+    has_noise(&fleet, SOURCE, &first)
+}
+
+async fn silence(fleet: &Fleet, lost: &str, survivor: &str) -> Result<()> {
     fleet.cut_off(lost)?;
     fleet.set_policy("{silentAfter: 2s}")?;
     fleet.until_cluster(lost, "Silent").await?;
     fleet.set_policy("{silentAfter: 1h}")?;
-    fleet.until_cluster(survivor, "Active").await?;
-    let (plan, key) = (fleet.run(&["plan", "failover", lost, "-o", "name"])?, fleet.path("recovery.key").display().to_string());
-    fleet.run(&["plan", "apply", plan.trim(), "--confirm-stopped", "--restore", "--recovery-key", &key, "--wait"])?;
-    Ok(())
+    fleet.until_cluster(survivor, "Active").await
+}
+
+fn apply_failover(fleet: &Fleet, plan: &str) -> Result<()> {
+    let key = fleet.path("recovery.key").display().to_string();
+    fleet.run(&["plan", "apply", plan.trim(), "--confirm-stopped", "--restore", "--recovery-key", &key, "--wait"]).map(drop)
+}
+
+async fn fail_over(fleet: &Fleet, lost: &str, survivor: &str) -> Result<()> {
+    silence(fleet, lost, survivor).await?;
+    apply_failover(fleet, &fleet.run(&["plan", "failover", lost, "-o", "name"])?)
+}
+
+#[tokio::test]
+async fn a_failover_also_restores_a_tenant_that_has_arrived_since_its_plan_was_made() -> Result<()> {
+    let fleet = Fleet::start(1).await?;
+    let (saved, plan) = (begin_backups(&fleet).await?, fleet.run(&["plan", "failover", TARGET, "-o", "name"])?);
+    fleet.move_until(MigrationStage::PreCopy, "1ms").await?;
+    fleet.release()?;
+    fleet.ends_in(TARGET, SOURCE).await?;
+    until("the target has the password", async || fleet.run(&BACK_UP)).await?;
+    silence(&fleet, TARGET, SOURCE).await?;
+    apply_failover(&fleet, &plan)?;
+    assert_eq!(tenant(&fleet)?["status"]["backup"]["restore"]["stage"], "Done");
+    has_noise(&fleet, SOURCE, &saved)
 }
 
 #[tokio::test]

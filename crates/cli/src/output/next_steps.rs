@@ -58,11 +58,18 @@ fn for_tenant(tenant: &v1::Tenant) -> String {
     format!("\nNext: {next}\n")
 }
 
+fn switched_move(status: &v1::TenantStatus) -> Option<&v1::TenantMove> {
+    status.r#move.as_ref().filter(|it| matches!(it.stage(), v1::MigrationStage::Activate | v1::MigrationStage::Soak))
+}
+
+/// The cluster with the newest volumes that a move has left behind.
+pub(crate) fn cluster_with_old_copy(status: &v1::TenantStatus) -> Option<&String> {
+    switched_move(status).map(|it| &it.source).or(status.old_copies.iter().rfind(|copy| !copy.deleting).map(|copy| &copy.cluster))
+}
+
 /// The next steps for a tenant that has lost a volume; `None` if no other cluster has old volumes of the tenant.
 fn with_old_volumes(name: &str, status: &v1::TenantStatus) -> Option<String> {
-    let switched = status.r#move.as_ref().filter(|it| matches!(it.stage(), v1::MigrationStage::Activate | v1::MigrationStage::Soak));
-    let newest = status.old_copies.iter().rfind(|copy| !copy.deleting).map(|copy| &copy.cluster);
-    let cluster = switched.map(|it| &it.source).or(newest)?;
+    let (switched, cluster) = (switched_move(status), cluster_with_old_copy(status)?);
     let when = if switched.is_some() { "" } else { " That works once no other move is in progress, and the old cluster has room." };
     let backup = status.backup.as_ref().and_then(|backup| backup.newest.as_ref());
     let or = backup.map(|_| format!("\nOr restore its backup, which may be newer:\n  roadstead restore {name}")).unwrap_or_default();

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 
 use roadstead_class::Class;
 use roadstead_core::model::backup::{Consistency, Point};
+use roadstead_core::model::migration::OldCopy;
 use roadstead_core::model::plan::Plan;
-use roadstead_core::model::{ClusterId, TenantSpec};
+use roadstead_core::model::{ClusterId, Tenant, TenantSpec};
 use roadstead_core::reconcile::backup::RESTORES_AT_ONCE;
 use roadstead_core::rules::orphan_named;
 use roadstead_core::state::State;
@@ -78,7 +79,8 @@ fn notes_on_backups(state: &State, plan: &Plan) -> Vec<String> {
     let live = points.iter().filter(|(point, _)| point.consistency == Consistency::Live && point.bytes > 0).count();
     let live = (live > 0)
         .then(|| format!("backups of files that may have changed while they were read: {live}; check their databases afterwards"));
-    let moving = points.iter().find(|(_, name)| state.tenant(name.as_str()).is_some_and(|it| state.migration_of(it.id).is_some()));
+    let may_be_newer = |it: Tenant| state.migration_of(it.id).is_some() || it.old_copies.iter().any(OldCopy::shares_disks);
+    let moving = points.iter().find(|(_, name)| state.tenant(name.as_str()).is_some_and(may_be_newer));
     let moving = moving.map(|(_, name)| {
         format!(
             "moving tenants such as {name} may have a newer copy than their backup; a copy that --restore overwrites is saved as `Replaced`"

@@ -15,7 +15,7 @@ use super::{READ_EVERY, status_of};
 use crate::failure::{BatchResult, Failure};
 use crate::output::backups::phrase;
 use crate::output::{print_note, status};
-use crate::verbs::settling::{MANY, read_tenants};
+use crate::verbs::settling::{MANY, read_tenants, until_settled};
 use crate::verbs::waiting::Waiting;
 
 pub(in crate::verbs) struct Recovery {
@@ -24,25 +24,32 @@ pub(in crate::verbs) struct Recovery {
     plan: Option<(String, Revision)>,
     /// The tenants with a backup whose outcome is open.
     open: BTreeSet<String>,
+    /// The tenants that have arrived in the lost cluster since the plan was made. The plan's outcome leaves them out.
+    unlisted: BTreeSet<String>,
 }
 
 impl Recovery {
     pub(super) fn of_new_tenants(keys: Keys, open: BTreeSet<String>) -> Self {
-        Self { keys, plan: None, open }
+        Self { keys, plan: None, open, unlisted: BTreeSet::new() }
     }
 
     /// Checks that the keys open the backups of all tenants of a plan.
     pub(in crate::verbs) async fn of_failover(client: &Client, plan: &str, files: &KeyFiles) -> Result<Self, Failure> {
-        let (keys, plan, mut open) = (files.open(client).await?, client.plan(plan).await?, BTreeSet::new());
-        let lost = plan.staying.into_iter().filter(|it| it.why != RUNS_ELSEWHERE);
-        let names = plan.moves.into_iter().map(|it| it.tenant).chain(lost.map(|it| it.tenant)).collect();
-        for tenant in read_tenants(client, &names).await?.into_iter().filter_map(|(_, tenant)| tenant) {
-            if status_of(&tenant).newest.is_some() && status::deletion(&tenant).is_none() {
-                keys.password(&tenant)?;
-                open.insert(tenant.name);
-            }
-        }
-        Ok(Self { keys, plan: Some((plan.name, plan.revision.as_ref().and_then(revision).unwrap_or_default())), open })
+        let (keys, plan) = (files.open(client).await?, client.plan(plan).await?);
+        let (lost, staying) = (plan.spec.unwrap_or_default().cluster, plan.staying.into_iter().filter(|it| it.why != RUNS_ELSEWHERE));
+        let listed: BTreeSet<_> = plan.moves.into_iter().map(|it| it.tenant).chain(staying.map(|it| it.tenant)).collect();
+        let is_restored = |tenant: &v1::Tenant| {
+            let (backups, binding) = (status_of(tenant), tenant.status.as_ref().and_then(|it| it.binding.as_ref()));
+            let is_restoring = backups.restore.as_ref().is_some_and(is_open);
+            let is_of_lost = binding.is_some_and(|it| it.cluster == lost) || is_restoring && backups.lost_in.contains(&lost);
+            (listed.contains(&tenant.name) || is_of_lost)
+                && (backups.newest.is_some() || is_restoring)
+                && status::deletion(tenant).is_none()
+        };
+        let tenants = client.tenants_wanted("", false, usize::MAX, is_restored).await?;
+        let open: BTreeSet<_> = tenants.into_iter().map(|it| keys.password(&it).map(|_| it.name)).collect::<Result<_, _>>()?;
+        let plan = Some((plan.name, plan.revision.as_ref().and_then(revision).unwrap_or_default()));
+        Ok(Self { keys, plan, unlisted: &open - &listed, open })
     }
 
     /// Waits until the plan has ended, and each restore has ended or failed. Returns the restored tenants.
@@ -94,6 +101,10 @@ impl Recovery {
                 }
             }
             if self.open.is_empty() {
+                let unlisted = Vec::from_iter(restored.iter().filter(|name| self.unlisted.contains(*name)).cloned());
+                if !unlisted.is_empty() {
+                    all.add(until_settled(client, &unlisted, &self.unlisted, waiting).await)?;
+                }
                 return Ok(restored);
             }
             let without_room = if unplaced > 0 { format!(", of which {unplaced} wait for room") } else { String::new() };

@@ -7,7 +7,7 @@ use roadstead_wire::backup::tenant_of_repository;
 
 use super::gone::Gone;
 use super::keys::KeyFiles;
-use super::restoring::{choose, follow, warn_if_live};
+use super::restoring::{choose, follow, warn_if_live, warn_of_newer_copy};
 use super::tenant_name;
 use crate::connection::Connection;
 use crate::failure::{Exit, Failure};
@@ -106,7 +106,7 @@ impl Restore {
         let (backup, dry_run) = (choose(client, &tenant, self.at).await?, self.dry_run || !self.accept_loss);
         let request = v1::RestoreTenantRequest {
             request_id: request_id(),
-            tenant: tenant.name,
+            tenant: tenant.name.clone(),
             backup: Some(backup.clone()),
             dry_run,
             i_know: self.i_know,
@@ -116,6 +116,7 @@ impl Restore {
         let v1::Backup { class, version, .. } = &backup;
         self.report.text(&format!("tenant/{name} {verb} {} with {class}@{version}, in place of all later writes{dry}\n", phrase(&backup)));
         warn_if_live(name, &backup);
+        warn_of_newer_copy(&tenant, &backup);
         if dry_run && !self.dry_run {
             return Err(Failure::failed("nothing was changed").hint(format!("to go on, add: --at {} --accept-loss", time(&backup))));
         }

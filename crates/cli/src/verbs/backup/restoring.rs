@@ -3,9 +3,12 @@
 use roadstead_api::v1;
 use roadstead_api::v1::RestoreStage as Stage;
 use roadstead_client::Client;
+use roadstead_core::model::backup::HAS_LATER_EPOCH;
+use roadstead_wire::values::revision;
 
 use super::{READ_EVERY, backups_of, status_of};
 use crate::failure::{Exit, Failure};
+use crate::output::next_steps::cluster_with_old_copy;
 use crate::output::print_note;
 use crate::verbs::settling::until_settled;
 use crate::verbs::waiting::Waiting;
@@ -23,10 +26,11 @@ pub(super) fn last_at(all: &[v1::Backup], at: jiff::Timestamp) -> Option<v1::Bac
 
 pub(super) async fn choose(client: &Client, tenant: &v1::Tenant, at: Option<jiff::Timestamp>) -> Result<v1::Backup, Failure> {
     let (name, status) = (&tenant.name, status_of(tenant));
-    let is_blocked = tenant.status.as_ref().and_then(|it| it.trouble.as_ref()).is_some_and(|it| it.kind() == v1::trouble::Kind::Blocked);
+    // A restored service may have forgotten the end of the open restore.
+    let is_overtaken = tenant.status.as_ref().and_then(|it| it.trouble.as_ref()).is_some_and(|it| it.why.contains(HAS_LATER_EPOCH));
     let open = status.restore.filter(is_open).and_then(|open| open.backup);
     let found = match at {
-        None if open.is_some() && !is_blocked => open,
+        None if open.is_some() && !is_overtaken => open,
         // A restored service may lack the newest backup. After replaced data, only the service knows with which backup the tenant went on.
         None => {
             let last = backups_of(client, name).await.unwrap_or_default().pop().filter(|it| it.cause() != v1::BackupCause::Replaced);
@@ -47,6 +51,20 @@ pub(super) async fn choose(client: &Client, tenant: &v1::Tenant, at: Option<jiff
 pub(super) fn warn_if_live(name: &str, backup: &v1::Backup) {
     if backup.consistency() == v1::BackupConsistency::Live && backup.size_bytes > 0 {
         print_note!("warning: the files of tenant/{name} may have changed while they were read: check its databases afterwards");
+    }
+}
+
+/// The source of the last move has the data until the switch. A restore can save no lost volume in its place.
+pub(super) fn warn_of_newer_copy(tenant: &v1::Tenant, backup: &v1::Backup) {
+    let Some(status) = &tenant.status else { return };
+    let has_lost =
+        status.trouble.as_ref().is_some_and(|it| matches!(it.kind(), v1::trouble::Kind::VolumeLost | v1::trouble::Kind::SecretLost));
+    let epoch = status.binding.as_ref().and_then(|it| it.epoch.as_ref()).and_then(revision);
+    if let Some(cluster) = cluster_with_old_copy(status).filter(|_| has_lost && backup.revision.as_ref().and_then(revision) < epoch) {
+        print_note!(
+            "warning: cluster/{cluster} has an old copy that may be newer than this backup; `roadstead migration revert {}` starts that copy",
+            tenant.name
+        );
     }
 }
 
