@@ -4,8 +4,8 @@
 use super::applier::Applier;
 use crate::model::backup::{CANNOT_SAVE, DID_NOT_STOP, HAS_LATER_EPOCH, Point, Restore, RestoreStage};
 use crate::model::secret::Resealed;
-use crate::model::{Binding, ClusterId, EventKind, FeatureLevel, Phase, Revision, Tenant, TenantFacts, TenantId};
-use crate::rules::backup::with_version_of;
+use crate::model::{Binding, ClusterId, EventKind, FeatureLevel, Phase, Revision, Tenant, TenantId};
+use crate::rules::backup::{facts_for_writing, with_version_of};
 
 impl Applier<'_> {
     pub(super) fn request_restore(&mut self, tenant: &Tenant, point: &Point) {
@@ -25,7 +25,9 @@ impl Applier<'_> {
             Some(open) if open.stage == RestoreStage::Write => self.write_instead(id, point),
             Some(_) | None if tenant.phase.binding().is_none() => self.begin_restore(id, point.clone(), RestoreStage::Write),
             Some(_) | None => {
-                self.settle_for_restore(tenant);
+                if let Phase::Moving(moving) = tenant.phase {
+                    self.end_with_old_copy(tenant.clone(), &moving);
+                }
                 self.begin_restore(id, point.clone(), RestoreStage::Check);
             }
         }
@@ -120,7 +122,7 @@ impl Applier<'_> {
         {
             return self.abort_restore(id, &refusal.problem());
         }
-        self.state.set_facts(id, TenantFacts::default());
+        self.state.set_facts(id, facts_for_writing(self.state, &tenant));
         self.change_restore(id, |restore| {
             (restore.stage, restore.saved_in, restore.error) = (RestoreStage::Write, Some(binding.cluster), String::new())
         });
@@ -162,6 +164,9 @@ impl Applier<'_> {
         // The data now fits the tenant's version, even if a restore of the service has undone a later version.
         if self.state.level() >= FeatureLevel::SURVIVING_DISKS {
             self.state.records.class_changes.insert(id, self.revision());
+        }
+        if self.state.level() >= FeatureLevel::RESTORES_AFTER_MOVES {
+            self.soak_again(id);
         }
         self.leave_origin(id);
         self.restart_time_of_member(id);

@@ -3,11 +3,16 @@
 use super::applier::{Applier, CommandResult};
 use crate::model::migration::{Deletion, Migration, MoveOptions, Moving, OldCopy, OldCopyEvent, OldCopyState, SoakEnd, Stage, Step};
 use crate::model::shared_storage::{Reattachment, Way};
-use crate::model::{Binding, ClusterId, EventKind, ObservedPhase, ObservedTenant, Phase, Rejection, Revision, Tenant, TenantFacts};
+use crate::model::{
+    Binding, ClusterId, EventKind, Millis, ObservedPhase, ObservedTenant, Phase, Rejection, Revision, Tenant, TenantFacts, TenantId,
+};
 use crate::rules::migration::{
-    broken_source, fallback, has_lost_data, is_half_written, migration_of, needed_copy, old_copy_ending, old_copy_wait, source_as_old_copy,
+    broken_source, fallback, is_half_written, migration_of, needed_copy, old_copy_ending, old_copy_wait, source_as_old_copy,
 };
 use crate::rules::shared_storage::vacated_of;
+
+/// The shortest soak time after a restore. A copy may have outlasted its own soak time only because the tenant had lost data.
+const SOAK_AFTER_RESTORE: Millis = Millis::from_secs(3600);
 
 impl Applier<'_> {
     /// Ends a migration in the stage `Soak` or `Cleanup`, and keeps its source as an old copy. Does nothing for other tenants. The caller
@@ -80,16 +85,12 @@ impl Applier<'_> {
         Ok(self.done())
     }
 
-    /// Ends the migration of a tenant that is about to be restored. If the tenant has lost data, its old copies may have more of it than the
-    /// backup, so their soak times begin again.
-    pub(super) fn settle_for_restore(&mut self, tenant: &Tenant) {
-        if let Phase::Moving(moving) = tenant.phase {
-            self.end_with_old_copy(tenant.clone(), &moving);
-        }
-        let is_needed = |it: &Tenant| has_lost_data(self.state, it.id) && it.old_copies.iter().any(|copy| !copy.is_being_deleted());
-        if let Some(mut tenant) = self.state.tenant_by_id(tenant.id).filter(is_needed) {
-            let kept = tenant.old_copies.iter_mut().filter(|copy| !copy.is_being_deleted());
-            kept.for_each(|copy| copy.until = copy.until.max(self.state.time().after(copy.soak)));
+    /// Begins the soak times of a restored tenant's old copies again, because they may have data that the backup lacks.
+    pub(super) fn soak_again(&mut self, id: TenantId) {
+        let soaks = |copy: &OldCopy| !copy.is_being_deleted() && copy.soak_end != SoakEnd::Early;
+        if let Some(mut tenant) = self.state.tenant_by_id(id).filter(|it| it.old_copies.iter().any(soaks)) {
+            let kept = tenant.old_copies.iter_mut().filter(|copy| soaks(copy));
+            kept.for_each(|copy| copy.until = copy.until.max(self.state.time().after(copy.soak.max(SOAK_AFTER_RESTORE))));
             self.keep_tenant(tenant, None);
         }
     }

@@ -393,6 +393,9 @@ fn a_restore_in_the_soak_time_keeps_the_old_copy_and_a_failover_does_not_undo_it
             fleet.report_facts("a", &[("data", 3)], None);
             assert_eq!((stage_of(&fleet, "a"), end_stage(&mut fleet, "a", None)), (None, next));
         }
+        let tenant = fleet.tenant("a");
+        let later = fleet.state.time().after(Millis::from_secs(3599));
+        assert_eq!(old_copy_wait(&fleet.state, &tenant, &tenant.old_copies[0], later), Some(OldCopyWait::SoakEnd));
         fail_over(&mut fleet);
         assert_eq!((home_of(&fleet, "a").as_str(), restore_of(&fleet, "a").stage), ("c1", Save));
     }

@@ -4,11 +4,11 @@ use super::check_new_tenant;
 use super::status::{ERASED, LOCKED, is_locked, locked_out, why_paused};
 use crate::model::backup::{BackupCommand, FINDS_OWN_VOLUMES, News, Point, RestoreStage, StoreSpec};
 use crate::model::{
-    ClusterId, Epoch, FeatureLevel, Kind, MAX_OLD_COPIES, Name, Phase, Rejection, Revision, Tenant, TenantId, TenantSpec, VolumeSpec,
-    expect, in_use, invalid, not_found, place_in,
+    ClusterId, Epoch, FeatureLevel, Kind, MAX_OLD_COPIES, Name, Phase, Rejection, Revision, Tenant, TenantFacts, TenantId, TenantSpec,
+    VolumeSpec, VolumeUid, expect, in_use, invalid, not_found, place_in,
 };
 use crate::rules::backup_policy::check_residency;
-use crate::rules::migration::{check_stop, old_volumes};
+use crate::rules::migration::{check_stop, lost_detached, old_volumes};
 use crate::rules::orphans::orphan_named;
 use crate::rules::tenant::check_sizes_in;
 use crate::rules::{
@@ -177,6 +177,18 @@ pub(crate) fn with_version_of(state: &State, tenant: &Tenant, point: &Point) -> 
     resolve(state, &mut spec)?;
     tenant.phase.binding().map_or(Ok(()), |binding| check_sizes_in(state, state.ledger(), tenant, &spec, binding))?;
     Ok(spec)
+}
+
+/// What stays known of a tenant's volumes when a backup is written: the lost detached ones that keep an old copy from being deleted.
+pub(crate) fn facts_for_writing(state: &State, tenant: &Tenant) -> TenantFacts {
+    let point = state.restore_of(tenant.id).map(|it| &it.point).filter(|_| state.level() >= FeatureLevel::RESTORES_AFTER_MOVES);
+    let class = point.and_then(|it| state.class(it.class.0.as_str(), &it.class.1));
+    let stays = |name: &&Name| {
+        class.is_some_and(|class| class.volumes.iter().all(|volume| volume.name_for(&tenant.spec.name) != **name))
+            && tenant.old_copies.iter().any(|copy| copy.facts.volume(name).is_some_and(|uid| uid != VolumeUid::LOST))
+    };
+    let volumes = lost_detached(state, tenant.id).filter(stays).map(|name| (name.clone(), VolumeUid::LOST)).collect();
+    TenantFacts { volumes, trouble: None }
 }
 
 /// Whether a piece of a cluster's report counts, and changes the state.

@@ -6,7 +6,7 @@ mod status;
 mod new_tenant;
 mod failover;
 
-pub(crate) use commands::{check_backup, is_news, with_version_of};
+pub(crate) use commands::{check_backup, facts_for_writing, is_news, with_version_of};
 pub(crate) use failover::{keeps_disks_in, replaces_copy};
 pub(crate) use new_tenant::check_new_tenant;
 pub use status::{age, intent, locked_out, oldest, trouble};

@@ -1,8 +1,12 @@
 //! A detached volume that the tenant has lost keeps the copies that still have it.
 
+use roadstead_core::model::backup::{BackupCommand, BackupPolicy, Point, RestoreStage};
 use roadstead_core::model::migration::Side;
+use roadstead_core::model::{Command, Millis, SUPPORTED_LEVEL, TenantSpec, Timestamp};
+use roadstead_core::rules::migration::{OldCopyWait, old_copy_wait};
 
 use super::*;
+use crate::common::backups;
 use crate::rules::moving_fleet::{OPTIONS, report_mover};
 
 /// The agent of a cluster reports the volume `aux`, which the class does not have.
@@ -37,6 +41,27 @@ fn the_last_copy_of_a_detached_volume_stays_until_an_operator_gives_it_up() {
         assert_eq!(role_after_soak(&mut fleet, "c0"), Some(Role::Absent));
         fleet.check();
     }
+}
+
+#[test]
+fn a_restore_does_not_give_the_last_copy_of_a_detached_volume_up() {
+    let mut fleet = soaking();
+    lose_aux(&mut fleet);
+    let policy = BackupPolicy { verify: None, store: name("vault"), every: Millis::from_secs(60), keep: backups::KEEP };
+    let saved = TenantSpec { backup: Some(Box::new(policy)), ..fleet.tenant("a").spec };
+    let class = (saved.class.clone(), saved.version.clone());
+    fleet.command(Command::RaiseLevel { level: SUPPORTED_LEVEL });
+    fleet.must(backups::put_store(1));
+    fleet.must(Ask::UpdateTenant { spec: Box::new(saved), expected: None });
+    backups::begin_repository(&mut fleet, "a");
+    fleet.must(backups::ask(BackupCommand::Restore(name("a"), Point { class, ..backups::point(fleet.state.revision(), fleet.time) })));
+    for next in [RestoreStage::Save, RestoreStage::Write, RestoreStage::Done] {
+        fleet.report_facts("a", &[("data", 4)], None);
+        assert_eq!(backups::end_stage(&mut fleet, "a", None), next);
+    }
+    let tenant = fleet.tenant("a");
+    let wait = old_copy_wait(&fleet.state, &tenant, &tenant.old_copies[0], Timestamp(u64::MAX));
+    assert_eq!(wait, Some(OldCopyWait::DetachedVolume(name("aux"))));
 }
 
 #[test]
