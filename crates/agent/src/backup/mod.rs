@@ -22,4 +22,4 @@ pub use job::{Call, Job};
 pub use reading::Saved;
 pub use restic::{Credentials, Repository};
 pub(crate) use session::Session;
-pub use session::TenantData;
+pub use session::{Sizes, TenantData};

@@ -16,6 +16,9 @@ use crate::failed::Failed;
 /// After this time, the snapshots of a backup without a manifest are deleted. Until then, another cluster may still complete it.
 const ABANDONED_AFTER: Millis = Millis::from_secs(24 * 3600);
 
+/// The size of the files in each volume of a backup, apart from the volumes that had no storage yet.
+pub type Sizes = BTreeMap<String, u64>;
+
 /// The volumes and secrets of one tenant.
 #[tonic::async_trait]
 pub trait TenantData: Send {
@@ -27,7 +30,7 @@ pub trait TenantData: Send {
     }
     /// Makes the listed volumes readable. If the tenant may write, as `Live` says, uses its hook and snapshots. Returns what that achieves.
     async fn hold(&mut self, consistency: Consistency) -> Result<Consistency, Failed>;
-    /// Whether a listed volume has no storage yet, so that [`Self::hold`] has left it out.
+    /// Whether a listed volume has no storage yet, so that [`Self::hold`] or [`Self::receive`] has left it out.
     fn is_blank(&self, _volume: &str) -> bool {
         false
     }
@@ -37,7 +40,7 @@ pub trait TenantData: Send {
     async fn use_scratch(&mut self, volumes: Vec<String>) -> Result<bool, Failed>;
     /// Creates the volumes that are missing or lost, makes all of them writable, and writes the secrets. Returns the tenant's volumes that
     /// `contents` lacks. A later class version has added them.
-    async fn receive(&mut self, contents: &Contents, old_namespace: Option<String>) -> Result<Vec<String>, Failed>;
+    async fn receive(&mut self, contents: &Contents, sizes: &Sizes, old_namespace: Option<String>) -> Result<Vec<String>, Failed>;
     /// Returns the note beside the volumes about the last restore. If it is the first text of `change`, it atomically becomes the second.
     async fn swap_note(&mut self, change: Option<(&str, &str)>) -> Result<String, Failed>;
     /// Runs a call where it reaches this volume.
@@ -140,8 +143,11 @@ impl Session {
         let found = self.data.swap_note(None).await?;
         if found != written {
             self.note(&found, &writing).await?;
-            let later = self.data.receive(&contents, declared.namespace()).await?.into_iter().map(|volume| (volume, Job::Empty));
-            let jobs: Vec<_> = files.into_iter().map(|(volume, files)| (volume, Job::Fill(files))).chain(later).collect();
+            let sizes =
+                files.iter().filter(|(_, files)| files.top.is_some()).map(|(volume, files)| (volume.clone(), files.bytes)).collect();
+            let later = self.data.receive(&contents, &sizes, declared.namespace()).await?.into_iter().map(|volume| (volume, Job::Empty));
+            let filled = files.into_iter().filter(|(volume, _)| !self.data.is_blank(volume));
+            let jobs: Vec<_> = filled.map(|(volume, files)| (volume, Job::Fill(files))).chain(later).collect();
             for (volume, job) in jobs {
                 self.note(&writing, &writing).await?;
                 self.run::<()>(Some(&volume), job).await?;

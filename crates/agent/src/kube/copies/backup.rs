@@ -1,5 +1,6 @@
 //! Lets backups and restores reach a tenant's volumes, through the holders and movers of copies.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{Namespace, PersistentVolumeClaim, Secret};
@@ -21,7 +22,7 @@ use super::stand_ins::{self, StandIns};
 use super::totals::Meter;
 use super::volumes::{self, MovingVolume, SAVED_ANNOTATION, is_bound, is_in_the_way, is_replacement, may_have_data};
 use super::{MOVE_MANAGER, MoveSettings, guard, manifests};
-use crate::backup::{Call, Contents, Credentials, Hook, Job, TenantData};
+use crate::backup::{Call, Contents, Credentials, Hook, Job, Sizes, TenantData};
 use crate::interpreter::{DesiredTenant, Failed};
 use crate::kube::actions::TenantWork;
 use crate::kube::cluster::KubeInterpreter;
@@ -64,6 +65,7 @@ impl KubeInterpreter {
             pods: CopyPods { writer: self.writer.clone(), tenant: desired.intent.id, namespace: namespace_of(desired) },
             desired: desired.clone(),
             listed: Default::default(),
+            blank: BTreeSet::new(),
             hooks: Vec::new(),
             mounter: JoinSet::new(),
             mounted: watch::channel(Some(Ok(Places::new()))).1,
@@ -78,6 +80,8 @@ struct Claims {
     desired: DesiredTenant,
     /// The volumes that `read` has found, and their claims.
     listed: (Vec<MovingVolume>, Vec<PersistentVolumeClaim>),
+    /// The unbound claims that get no holder. It would bind them without regard to their pods and to the zone of the other volumes.
+    blank: BTreeSet<String>,
     hooks: Vec<Hook>,
     mounter: JoinSet<()>,
     mounted: watch::Receiver<Mounted>,
@@ -121,12 +125,14 @@ impl Claims {
     async fn mount(&mut self, volumes: &[MovingVolume], stand_ins: &StandIns, is_source: bool) -> Result<(), Failed> {
         self.mounter.shutdown().await;
         let mut pauses = CLAIM_PAUSES.into_iter();
-        let groups = loop {
+        let mut groups = loop {
             match self.cluster.prepare_mounts(&self.pods, &self.desired, volumes, stand_ins, is_source).await {
                 Ok(groups) => break groups,
                 Err(failed) => tokio::time::sleep(pauses.next().ok_or(failed)?).await,
             }
         };
+        groups.iter_mut().for_each(|group| group.volumes.retain(|volume| !self.blank.contains(&volume.name)));
+        groups.retain(|group| !group.volumes.is_empty());
         let ((sender, mounted), pulls_for) = (watch::channel(None), watch::Sender::new(None));
         self.mounter.spawn(Mounter { pods: self.pods.clone(), settings: self.settings.clone(), groups, is_source, pulls_for }.run(sender));
         self.mounted = mounted;
@@ -176,13 +182,6 @@ impl Claims {
             call_opt(&format!("PersistentVolumeClaim/{name}"), api.delete(&name, &same)).await?;
             tokio::time::sleep(RETRY_PAUSE).await;
         }
-    }
-
-    /// The tenant's volumes that a backup lacks.
-    async fn later_volumes(&self, contents: &Contents) -> Result<Vec<MovingVolume>, Failed> {
-        let (record, mut claims) = self.cluster.record_and_claims(&self.desired).await?;
-        claims.retain(|claim| is_bound(claim) && !is_replacement(&record, claim) && !contents.volumes.contains_key(&claim.name_any()));
-        volumes::list(&record, &[], &claims, &self.settings.storage)
     }
 
     /// Returns whether the class's hook has run in all pods of its workload.
@@ -249,9 +248,7 @@ impl TenantData for Claims {
             let why = "is being deleted, so no further pod can read it: set its PersistentVolume to Retain";
             return Err(Failed::Refused(format!("claim {} {why}", claim.name_any())));
         }
-        // A holder would bind a claim without regard to the zone of the tenant's other volumes.
-        let (volumes, claims) = &mut self.listed;
-        volumes.retain(|volume| claims.iter().any(|claim| claim.name_any() == volume.name && may_have_data(claim)));
+        self.blank = self.listed.1.iter().filter(|claim| !may_have_data(claim)).map(ResourceExt::name_any).collect();
         let may_write = consistency == Consistency::Live;
         if may_write && let Some(snapshots) = self.plan_snapshots().await? {
             return self.hold_with(snapshots).await;
@@ -263,7 +260,7 @@ impl TenantData for Claims {
     }
 
     fn is_blank(&self, volume: &str) -> bool {
-        self.listed.0.iter().all(|held| held.name != volume)
+        self.blank.contains(volume)
     }
 
     async fn release(&mut self) -> Result<(), Failed> {
@@ -278,15 +275,23 @@ impl TenantData for Claims {
         self.mount(&self.listed.0.clone(), &empty, true).await.map(|()| true)
     }
 
-    async fn receive(&mut self, contents: &Contents, old_namespace: Option<String>) -> Result<Vec<String>, Failed> {
+    async fn receive(&mut self, contents: &Contents, sizes: &Sizes, old_namespace: Option<String>) -> Result<Vec<String>, Failed> {
         let parsed = serde_json::from_value(json!([Vec::from_iter(contents.volumes.values()), contents.secrets]));
-        let (all, mut secrets): (Vec<MovingVolume>, SecretData) =
+        let (mut all, mut secrets): (Vec<MovingVolume>, SecretData) =
             parsed.map_err(|_| Failed::Refused("this is no backup of a Kubernetes cluster".to_owned()))?;
         self.check_may_write().await?;
         TenantWork::new(&self.pods.writer, &self.desired).take_over_stop().await?;
         self.delete_replacements(&all).await?;
         TenantWork::new(&self.pods.writer, &self.desired).forget_lost(&all).await?;
-        let later = self.later_volumes(contents).await?;
+        let (record, mut claims) = self.cluster.record_and_claims(&self.desired).await?;
+        claims.retain(is_bound);
+        let has_claim = |name: &str| claims.iter().any(|claim| claim.name_any() == name);
+        self.blank = contents.volumes.keys().filter(|name| !sizes.contains_key(*name) && !has_claim(name)).cloned().collect();
+        for volume in all.iter_mut().filter(|volume| !has_claim(&volume.name)) {
+            volume.fit(&self.desired.intent.volumes, sizes.get(&volume.name).copied().unwrap_or_default());
+        }
+        claims.retain(|claim| !is_replacement(&record, claim) && !contents.volumes.contains_key(&claim.name_any()));
+        let later = volumes::list(&record, &[], &claims, &self.settings.storage)?;
         self.mount(&[all, later.clone()].concat(), &StandIns::new(), false).await?;
         let work = TenantWork::new(&self.pods.writer, &self.desired);
         if let Some(old) = old_namespace {

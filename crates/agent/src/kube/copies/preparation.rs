@@ -8,6 +8,7 @@ use super::manifests::holder_requests;
 use super::operated;
 use super::pods::CopyPods;
 use super::room::{ROOM_ANNOTATION, Room};
+use super::scheduling::only_node_rules;
 use super::stand_ins::StandIns;
 use super::volumes::{self, MovingVolume};
 use crate::interpreter::{DesiredTenant, Failed};
@@ -30,7 +31,18 @@ impl KubeInterpreter {
         let mut groups =
             if is_source { layout::split_exclusive(layout::groups(workloads, &copied)) } else { layout::groups(workloads, volumes) };
         groups.extend(layout::groups(workloads, &replaced).into_iter().map(|group| with_stand_ins(group, stand_ins)));
-        let groups = operated::place(groups, workloads, is_source);
+        let is_bound = |group: &Group| {
+            let cluster = pods.writer.store.read();
+            let ns = cluster.namespaces.get(&pods.namespace);
+            group.volumes.iter().all(|volume| ns.is_some_and(|ns| ns.bound_volume(&volume.name).is_some()))
+        };
+        let mut groups = operated::place(groups, workloads, is_source, is_bound);
+        if !is_source && desired.intent.refill.is_some() {
+            // The tenant is stopped until all holders run, so they ask only for what decides where a running pod's volumes are created.
+            let is_scaled_by_others = rendered.ceded.iter().any(|ceded| ceded.path == ["spec", "replicas"]);
+            let idle = groups.iter_mut().filter(|group| is_bound(group) || group.workload.is_none() && !is_scaled_by_others);
+            idle.for_each(|group| group.template = only_node_rules(&group.template));
+        }
 
         let (work, put_quota) = (TenantWork::new(&pods.writer, desired), Action::Put(Part::Bounds));
         self.shared.fence.allows(&put_quota).await?;

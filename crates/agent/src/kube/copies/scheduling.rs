@@ -21,6 +21,15 @@ pub(super) fn copy_node_rules(template: &Value, holder: &mut Value) {
     holder["spec"]["affinity"]["nodeAffinity"] = template["spec"]["affinity"]["nodeAffinity"].clone();
 }
 
+/// A pod template without its requests, and without its labels and rules about other pods.
+pub(super) fn only_node_rules(template: &Value) -> Value {
+    let spec = &template["spec"];
+    let container = json!({"securityContext": spec["containers"][0]["securityContext"]});
+    let mut reduced = json!({"spec": {"securityContext": spec["securityContext"], "containers": [container]}});
+    copy_node_rules(template, &mut reduced);
+    reduced
+}
+
 /// Lets a pod of a copy start on a cordoned node. Otherwise no data could leave that node.
 pub(super) fn tolerate_cordon(pod: &mut Value) {
     let cordon = json!({"key": CORDON_TAINT, "operator": "Exists"});

@@ -66,14 +66,39 @@ fn the_claims_of_an_operator_get_its_tolerations_and_in_a_target_one_holder_for_
         resource("old-db", json!({"pods": [{"nodeSelector": selector}, {"nodeSelector": {"disk": "none"}}]})),
     ];
     let marks = Some(volumes::Marks { labels: BTreeMap::new(), annotations: BTreeMap::new() });
-    let claims = ["db-1", "db-1-wal", "db-10", "data-old-db-1", "wal-old-db-1", "other"];
+    let claims = ["db-1", "db-1-wal", "db-10", "data-old-db-1", "wal-old-db-1", "db-00-a", "db-00-b"];
     let claims = claims.map(|name| MovingVolume { marks: marks.clone(), ..volume(name, "Once") });
-    let [source, target] = [true, false].map(|is_source| operated::place(groups(&workloads, &claims), &workloads, is_source));
+    let [source, target] = [true, false].map(|is_source| operated::place(groups(&workloads, &claims), &workloads, is_source, |_| false));
     assert_eq!(source.len(), claims.len());
-    assert_eq!(names(&target), ["other", "db-1 db-1-wal", "db-10", "data-old-db-1 wal-old-db-1"]);
+    assert_eq!(names(&target), ["db-00-a", "db-00-b", "db-1 db-1-wal", "db-10", "data-old-db-1 wal-old-db-1"]);
     let rules = |group: &Group| ["tolerations", "nodeSelector"].map(|field| group.template["spec"][field].clone());
     assert_eq!(rules(&source[0]), [tolerations.clone(), Value::Null]);
-    assert_eq!([rules(&target[1]), rules(&target[3])], [[tolerations, selector], [json!([]), Value::Null]]);
+    assert_eq!([rules(&target[2]), rules(&target[4])], [[tolerations, selector], [json!([]), Value::Null]]);
+}
+
+#[test]
+fn a_holder_with_only_node_rules_needs_no_room_and_no_node_of_its_own() {
+    let apart = json!({"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [{"topologyKey": "host"}]}});
+    let template = scheduling::only_node_rules(&json!({"metadata": {"labels": {"app": "db"}}, "spec": {
+        "nodeSelector": {"disk": "fast"}, "affinity": apart, "containers": [{"resources": {"requests": {"cpu": "1"}}}],
+    }}));
+    assert_eq!(template["spec"]["nodeSelector"]["disk"], "fast");
+    assert!(template["metadata"].is_null() && template["spec"]["affinity"]["podAntiAffinity"].is_null());
+    assert_eq!(
+        manifests::holder_requests(&Group { template, ..Group::default() }, false),
+        manifests::holder_requests(&Group::default(), false)
+    );
+}
+
+#[test]
+fn a_restored_volume_is_larger_than_in_the_class_only_if_its_files_need_that() {
+    let of_class = [VolumeIntent { name: Name::new("data").unwrap(), size: Bytes(20), storage: String::new(), uid: None }];
+    let fitted = |file_bytes| {
+        let mut saved = MovingVolume { bytes: 900, ..volume("data", "Once") };
+        saved.fit(&of_class, file_bytes);
+        saved.bytes
+    };
+    assert_eq!([1, 100, 800].map(fitted), [20, 200, 900]);
 }
 
 /// Returns how a volume is reached after each step. Each step sets the number of replicas and the pod of the workload that uses the volume.

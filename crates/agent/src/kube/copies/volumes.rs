@@ -75,6 +75,14 @@ impl MovingVolume {
     pub(super) fn has_mode(&self, mode: AccessMode) -> bool {
         self.access_modes.iter().any(|name| name == mode.name())
     }
+
+    /// Asks for no more than the class does, unless the files of a backup need it. A static volume can be much larger than its claim, and
+    /// the new cluster may have none of that size. Half of the volume is left for the file system and for growth.
+    pub(super) fn fit(&mut self, of_class: &[VolumeIntent], file_bytes: u64) {
+        if let Some(wanted) = of_class.iter().find(|it| it.name.as_str() == self.name) {
+            self.bytes = self.bytes.min(wanted.size.0.max(file_bytes.saturating_mul(2)));
+        }
+    }
 }
 
 /// Lists the source's volumes: the volumes of the class, and the volumes that the tenant has kept. Claims that the agent did not create are
