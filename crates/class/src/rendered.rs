@@ -298,10 +298,12 @@ pub(crate) fn has_probes<'a>(workloads: impl Iterator<Item = &'a Value>, has_pro
 
 impl Rendered {
     /// How long the tenant must be ready to prove that it works. Zero if all containers of its Deployments and StatefulSets have probes.
+    /// An operator's resource keeps its earlier status until the operator has acted on a change, so it needs that time too.
     #[must_use]
     pub fn time_to_prove(&self) -> Millis {
         let workloads = self.part(Part::Workloads).filter(|manifest| scales(&manifest.id.kind));
-        if has_probes(workloads.map(|manifest| &manifest.body), !self.local.is_empty()) {
+        let has_operator = !self.operated.is_empty() || self.stop_patches().next().is_some();
+        if !has_operator && has_probes(workloads.map(|manifest| &manifest.body), !self.local.is_empty()) {
             return Millis(0);
         }
         self.time_without_probe()

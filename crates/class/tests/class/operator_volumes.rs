@@ -54,6 +54,12 @@ fn requests_and_claims_must_agree() {
 }
 
 #[test]
+fn an_operator_gets_time_to_report_that_a_version_does_not_work() {
+    let class = class_of(spec(declared(), "10Gi", 2), DATABASE).unwrap();
+    assert_eq!(render(&class, &tenant(&class, &json!({})), &site()).unwrap().time_to_prove().0, 8000);
+}
+
+#[test]
 fn undeclared_storage_of_a_custom_resource_gives_a_warning() {
     let found = warnings(&class_of(spec(json!([]), "0Gi", 0), DATABASE).unwrap());
     assert!(
