@@ -10,6 +10,7 @@ use super::waiting::{ChangedClusters, Pass, Waiting};
 use super::working_copy::Counted;
 use super::{WorkingCopy, headroom_to_keep};
 use crate::model::{ClusterId, Command, FeatureLevel, Share, Tenant, TenantId, Timestamp};
+use crate::rules::group::{restored_with, with_room_for};
 use crate::rules::quota_reason;
 use crate::schedule::{Cause, Reason};
 use crate::state::{PendingKey, State, pending_key};
@@ -53,9 +54,22 @@ impl WorkingCopy {
                 queue.push(Reverse(current_turn));
                 continue;
             }
-            commands.extend(self.try_to_place(state, tenant, &mut reasons));
+            if self.waiting.in_flight.contains(&tenant.id) {
+                continue;
+            }
+            let companions = self.waiting_companions(state, tenant);
+            commands.extend(self.try_to_place(state, tenant, &companions, &mut reasons));
+            // The companions follow at once, before other tenants take their room.
+            if self.waiting.in_flight.contains(&tenant.id) {
+                commands.extend(companions.iter().filter_map(|companion| self.try_to_place(state, companion, &[], &mut reasons)));
+            }
         }
         commands
+    }
+
+    fn waiting_companions(&self, state: &State, tenant: &Tenant) -> Vec<Tenant> {
+        let unplaced = state.tenants.pending().values().filter(|other| !self.waiting.in_flight.contains(&other.id));
+        restored_with(state, tenant, unplaced.map(|other| &**other))
     }
 
     fn turn(&self, tenant: &Tenant) -> Turn {
@@ -109,9 +123,10 @@ impl WorkingCopy {
         candidates
     }
 
-    fn try_to_place(&mut self, state: &State, tenant: &Tenant, reasons: &mut usize) -> Option<Command> {
+    fn try_to_place(&mut self, state: &State, tenant: &Tenant, companions: &[Tenant], reasons: &mut usize) -> Option<Command> {
         let (residents, survive) = (self.proposed.combined_with(state), headroom_to_keep(state, tenant));
-        let decision = admission::place(&mut self.cache, &self.ledger, &residents, &tenant.spec, survive);
+        let spec = with_room_for(state, (&self.ledger, &residents), &tenant.spec, companions);
+        let decision = spec.and_then(|spec| admission::place(&mut self.cache, &self.ledger, &residents, &spec, survive));
         if let Some(key) = pending_key(tenant) {
             self.waiting.refused.insert(key, decision.as_ref().err().map_or(&[], |unplaceable| &unplaceable.reason));
         }

@@ -1,12 +1,13 @@
 //! What the loss of a cluster would mean for its tenants. They are placed as the scheduler would place them after `roadstead forget`.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::report::fullness;
 use super::{Casualty, ClusterChange, Data, Error, Proposal};
 use crate::ledger::{Ledger, PlacedTenants, Refusal, Residents};
 use crate::model::{ClusterId, Name, Owner, ShardId, Share, Tenant, TenantId, TenantSpec};
+use crate::rules::group::{restored_with, with_room_for};
 use crate::rules::migration::{has_data, surviving_copies, volume_bytes};
 use crate::schedule::{self, PlacementCache, describe_reason};
 use crate::state::State;
@@ -21,7 +22,19 @@ pub(super) fn plan(state: &State, lost: ClusterId) -> Result<Proposal, Error> {
     let (copies, mut ledger) = surviving_copies(state, lost);
     let mut fleet = Survivors { state, lost, copies, placed: PlacedTenants::default(), arrivals: BTreeMap::new() };
     let mut cache = PlacementCache::default();
-    let failover: Vec<Casualty> = tenants.iter().map(|tenant| fleet.casualty(&mut cache, &mut ledger, tenant)).collect();
+    let (mut left, mut failover) = (VecDeque::from_iter(&tenants), Vec::new());
+    while let Some(tenant) = left.pop_front() {
+        let companions = restored_with(state, tenant, left.iter().copied().filter(|other| !fleet.copies.contains_key(&other.id)));
+        // They come next, before others take their room.
+        if !companions.is_empty() {
+            left.make_contiguous().sort_by_key(|other| companions.iter().all(|companion| companion.id != other.id));
+        }
+        let first = fleet.casualty(&mut cache, &mut ledger, tenant, &companions);
+        if first.restart_in.is_none() {
+            failover.extend(left.drain(..companions.len()).map(|other| fleet.outcome(other, Err(first.why_not.clone()))));
+        }
+        failover.push(first);
+    }
     let changed: BTreeSet<ClusterId> = failover.iter().filter_map(|casualty| casualty.restart_in).chain([lost]).collect();
     let change = |cluster: ClusterId| {
         let high_water = state.cluster_by_id(cluster).map_or(0, |cluster| cluster.spec.high_water);
@@ -40,21 +53,34 @@ struct Survivors<'a> {
 }
 
 impl<'a> Survivors<'a> {
-    fn casualty(&mut self, cache: &mut PlacementCache, ledger: &mut Ledger, tenant: &'a Tenant) -> Casualty {
-        let (bytes, copy) = (volume_bytes(self.state, tenant), self.copies.get(&tenant.id).copied());
+    fn casualty(&mut self, cache: &mut PlacementCache, ledger: &mut Ledger, tenant: &'a Tenant, companions: &[Tenant]) -> Casualty {
         let restart = if tenant.phase.is_deleted() {
             Err("it has been deleted".to_owned())
         } else {
-            copy.map_or_else(|| self.place(cache, ledger, &tenant.spec), Ok)
+            self.copies.get(&tenant.id).copied().map_or_else(|| self.place(cache, ledger, &tenant.spec, companions), Ok)
         };
+        self.outcome(tenant, restart)
+    }
+
+    fn outcome(&self, tenant: &Tenant, restart: Result<ClusterId, String>) -> Casualty {
+        let (bytes, copy) = (volume_bytes(self.state, tenant), self.copies.get(&tenant.id).copied());
         let data = if has_data(self.state, tenant, self.lost) { copy.map_or(Data::OnlyThere, Data::OlderCopy) } else { Data::None };
         let restart_in = restart.as_ref().ok().copied();
         Casualty { id: tenant.id, tenant: tenant.spec.name.clone(), bytes, data, restart_in, why_not: restart.err().unwrap_or_default() }
     }
 
-    fn place(&mut self, cache: &mut PlacementCache, ledger: &mut Ledger, spec: &'a TenantSpec) -> Result<ClusterId, String> {
+    fn place(
+        &mut self,
+        cache: &mut PlacementCache,
+        ledger: &mut Ledger,
+        spec: &'a TenantSpec,
+        companions: &[Tenant],
+    ) -> Result<ClusterId, String> {
         let name = |cluster| self.state.cluster_name(cluster).to_owned();
-        let placement = schedule::place(cache, ledger, &*self, spec).map_err(|none| describe_reason(&none.reason, &name))?;
+        let limited = with_room_for(self.state, (ledger, &*self), spec, companions);
+        let placement = limited
+            .and_then(|limited| schedule::place(cache, ledger, &*self, &limited))
+            .map_err(|none| describe_reason(&none.reason, &name))?;
         ledger.add(spec, Share::Full, placement.cluster, placement.shard);
         self.placed.add(&spec.name, placement.cluster, placement.shard);
         self.arrivals.entry(placement.cluster).or_default().push(spec);

@@ -11,8 +11,8 @@ use roadstead_core::model::migration::{MoveOptions, Stage};
 use roadstead_core::model::orphans::OrphansReport;
 use roadstead_core::model::plan::{PlanControl, Purpose};
 use roadstead_core::model::{
-    Ask, ClusterInfo, Command, Constraints, Incarnation, MAX_EVENTS_PER_TENANT, Millis, Observation, ObservedPhase, ObservedTenant, Report,
-    Revision, TenantId, TenantSpec, Timestamp, TroubleKind,
+    AffinityKind, AffinityTarget, AffinityTerm, Ask, ClusterInfo, Command, Constraints, Incarnation, MAX_EVENTS_PER_TENANT, Millis,
+    Observation, ObservedPhase, ObservedTenant, Report, Revision, TenantId, TenantSpec, Timestamp, TopologyKey, TroubleKind,
 };
 use roadstead_core::reconcile::TenantSeen;
 use roadstead_core::reconcile::backup::{expired, failed_stop};
@@ -102,6 +102,31 @@ fn a_failover_restores_tenants_with_a_backup_even_if_they_must_wait_for_room() {
         let restore = restore_of(&fleet, "a");
         assert_eq!((restore.point, restore.stage, restore.saved_in), (point, Write, None));
         assert_eq!(["a", "bare"].map(|tenant| home_of(&fleet, tenant) == "c0"), [false, true]);
+    }
+}
+
+#[test]
+fn a_failover_places_tenants_that_must_stay_together_only_where_all_of_them_fit() {
+    for has_room in [true, false] {
+        let mut fleet = fleet_with(&[]);
+        for tenant in ["app", "other", "db"] {
+            add_tenant(&mut fleet, tenant, "c0");
+        }
+        let term =
+            AffinityTerm { kind: AffinityKind::Together, target: AffinityTarget::Tenant(name("app")), topology: TopologyKey::Cluster };
+        let constraints = Constraints { affinity: vec![term], ..Constraints::default() }.into();
+        fleet.must(Ask::UpdateTenant { spec: Box::new(TenantSpec { constraints, ..fleet.tenant("db").spec }), expected: None });
+        for (cluster, count) in [("c1", 9), ("c2", 9), ("c3", 8)] {
+            for number in 0..count {
+                fleet.must(Ask::AdoptTenant { spec: Box::new(spec(&format!("{cluster}-{number}"))), cluster: name(cluster), shard: None });
+            }
+        }
+        fleet.must(Ask::CordonCluster { name: name("c3"), cordoned: !has_room });
+        fail_over(&mut fleet);
+        assert_eq!(["app", "db", "other"].map(|it| fleet.tenant(it).phase.binding().is_some()), [has_room, has_room, true]);
+        fleet.must(Ask::CordonCluster { name: name("c3"), cordoned: false });
+        act(&mut fleet);
+        assert_eq!(["app", "db"].map(|tenant| home_of(&fleet, tenant)), ["c3", "c3"]);
     }
 }
 
@@ -212,8 +237,12 @@ fn a_clone_uses_the_repository_of_its_original_only_until_it_is_written() {
     for command in [BackupCommand::Erase(name("a")), BackupCommand::Erase(name("twin")), BackupCommand::Request(name("twin"))] {
         fleet.refused(ask(command));
     }
+    let is_pinned =
+        |fleet: &Fleet| intent(&fleet.state, &fleet.tenant("a"), id_of(fleet, "c0")).unwrap().record.pinned_below > point.revision;
+    assert!(is_pinned(&fleet));
     fleet.report_facts("twin", &[("data", 2)], None);
     assert_eq!(end_stage(&mut fleet, "twin", None), Done);
+    assert!(!is_pinned(&fleet));
     assert_eq!((record_of(&fleet, "twin").repository, record_of(&fleet, "a").newest), (None, Some(point)));
 }
 

@@ -21,6 +21,10 @@ pub fn intent(state: &State, tenant: &Tenant, cluster: ClusterId) -> Option<Back
     let policy = state.backup_policy(&tenant.spec).filter(|_| tenant.is_served_by(cluster) && why_paused(state, tenant).is_none());
     let store = policy.map(|policy| &policy.store).or(record.repository.as_ref().map(|repository| &repository.store))?;
     let (store, revision) = (state.backup_store(store)?.spec.clone(), revision(state, tenant, &record));
+    // The backup that a clone reads must not expire.
+    let cloned = state.unfinished_clones(tenant.id).filter_map(|clone| state.recovery_point(clone));
+    record.pinned_below =
+        cloned.map(|it| Revision { index: it.revision.index.saturating_add(1), ..it.revision }).fold(record.pinned_below, Ord::max);
     record.restore.take_if(|_| !tenant.is_served_by(cluster));
     record.extras.erasure.take_if(|_| !tenant.is_served_by(cluster));
     Some(BackupIntent { record, store, policy: policy.cloned(), revision, locked_out: locked_out(state, tenant) })

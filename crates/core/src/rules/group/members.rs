@@ -43,7 +43,7 @@ pub(crate) fn groups_of<'a>(tenant: &Tenant, candidates: impl Iterator<Item = &'
 
 /// Whether a term certainly ties two tenants to one cluster. A term about an owner or a wider domain may also hold in a target without the
 /// tenants that satisfy it in the source.
-fn is_strict(term: &AffinityTerm) -> bool {
+pub(super) fn is_strict(term: &AffinityTerm) -> bool {
     term.target.tenant().is_some() && matches!(term.topology, TopologyKey::Shard | TopologyKey::Cluster)
 }
 
@@ -96,7 +96,7 @@ pub(crate) fn moved_with(state: &State, tenant: &Tenant) -> Vec<Tenant> {
     tied_to(tenant, others.collect(), |_| true).split_off(1)
 }
 
-fn tied_to(tenant: &Tenant, mut candidates: Vec<&Tenant>, counts: impl Fn(&AffinityTerm) -> bool) -> Vec<Tenant> {
+pub(super) fn tied_to(tenant: &Tenant, mut candidates: Vec<&Tenant>, counts: impl Fn(&AffinityTerm) -> bool) -> Vec<Tenant> {
     let needs = |one: &Tenant, other: &Tenant| one.spec.constraints.affinity.iter().any(|term| ties_to(term, other) && counts(term));
     let (mut group, mut next) = (vec![tenant.clone()], 0);
     while next < group.len() && group.len() <= MAX_GROUP {
