@@ -84,6 +84,12 @@ async fn a_backup_brings_files_and_secrets_back_after_a_mistake_and_after_the_lo
     says(&world.watch(&["backup", "verify", "anvils"])?, &["is intact"])?;
 
     let added = add_volume(&world).await?;
+    let mut tenant = world.get("tenant", "anvils")?;
+    (tenant["metadata"], tenant["spec"]["values"]) = (json!({"name": "anvils"}), json!({"later": 1}));
+    world.apply(&tenant.to_string())?;
+    says(&refusal(&world, &[&RESTORE[..], &["--at", saved_at.as_str().context("no time")?]].concat())?, &["saved@1.0.0 refuses", "later"])?;
+    tenant["spec"]["values"] = json!({});
+    world.apply(&tenant.to_string())?;
     world.watch(&[&RESTORE[..], &["--at", saved_at.as_str().context("no time")?]].concat())?;
     assert!(!added.exists(), "a volume that the backup lacks has kept later data");
     assert_eq!(fs::read_to_string(orders(&world)?)?, SAVED);
@@ -130,7 +136,9 @@ async fn forget_the_failover(world: &World, service: &str, key: &str) -> Result<
 }
 
 fn with_further_volume() -> String {
-    include_str!("backups.yaml").replace("1.0.0", "2.0.0").replace("volumes: [", "volumes: [{name: more, size: 1Gi}, ")
+    include_str!("backups.yaml")
+        .replace("1.0.0", "2.0.0")
+        .replace("volumes: [", "values: {properties: {later: {type: integer, default: 0}}}\n  volumes: [{name: more, size: 1Gi}, ")
 }
 
 /// Gives the tenant a class version with another volume, and returns a new file in that volume.

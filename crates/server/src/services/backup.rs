@@ -17,7 +17,7 @@ use tonic::{Code, Request, Response, Status};
 use uuid::Uuid;
 
 use super::change::ChangeCall;
-use super::class_checks::check_values;
+use super::class_checks::{check_values, why_values_differ};
 use super::context::Context;
 use super::dry_run::commit_or_try;
 use crate::auth::Access;
@@ -95,11 +95,21 @@ impl BackupService for Backups {
 
     async fn restore_tenant(&self, request: Request<v1::RestoreTenantRequest>) -> Result<Response<v1::RestoreTenantResponse>, Status> {
         let call = ChangeCall::receive(request)?;
-        let checked = call.check(|check, it| {
+        let (retry, (name, point)) = call.check(|check, it| {
             let backup = check.required(At::Top("backup"), it.backup.as_ref())?;
-            let restore = if it.i_know { BackupCommand::ForceRestore } else { BackupCommand::Restore };
-            Some(ask(restore(check.name(TENANT, &it.tenant)?, point(check, At::Top("backup"), backup)?)))
+            Some((check.name(TENANT, &it.tenant)?, point(check, At::Top("backup"), backup)?))
         })?;
+        let state = self.context.state(true).await?;
+        let tenant =
+            call.access.find_tenant(&state, &name).ok().filter(|it| state.restore_of(it.id).is_none_or(|open| open.point != point));
+        if let Some(why) = tenant.and_then(|tenant| why_values_differ(&state, &tenant.spec, &point)) {
+            let next = "change its values first; if both versions accept none, hibernate it, and apply it with the backup's version";
+            return Err(
+                ApiError::new(Code::FailedPrecondition, "VALUES_DIFFER", format!("tenant {name} could not start: {why}; {next}")).into()
+            );
+        }
+        let restore = if call.message.i_know { BackupCommand::ForceRestore } else { BackupCommand::Restore };
+        let checked = (retry, ask(restore(name, point)));
         Ok(Response::new(v1::RestoreTenantResponse { revision: self.change(&call.access, checked, call.message.dry_run).await? }))
     }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use roadstead_api::v1;
 use roadstead_class::{Class, Finding, Schema};
+use roadstead_core::model::backup::Point;
 use roadstead_core::model::{ClassVersion, Kind, TenantSpec};
 use roadstead_core::state::State;
 use roadstead_wire::errors::{ApiError, Violation};
@@ -86,6 +87,14 @@ pub(super) fn check_values_with(schema: &Schema, spec: &TenantSpec) -> Result<()
     let found = schema.refusals(values);
     let violation = |Finding { field, problem }| Violation { field, problem };
     if found.is_empty() { Ok(()) } else { Err(ApiError::fields(found.into_iter().map(violation).collect())) }
+}
+
+/// Why the class version of a backup refuses a tenant's present values. A restore does not change them.
+pub(super) fn why_values_differ(state: &State, spec: &TenantSpec, point: &Point) -> Option<String> {
+    let (class, version) = point.class.clone();
+    let earlier = Some(TenantSpec { class, version, ..spec.clone() }).filter(|earlier| earlier != spec)?;
+    let refusal = check_values_with(&schema_in(state, &earlier).ok()?, &earlier).err()?;
+    Some(format!("the backup's class {}@{} refuses {}", earlier.class, earlier.version, refusal.message()))
 }
 
 async fn read_schema(context: &Context, spec: &TenantSpec) -> Result<Arc<Schema>, ApiError> {

@@ -7,11 +7,13 @@ use roadstead_class::Class;
 use roadstead_core::model::backup::{Consistency, Point};
 use roadstead_core::model::migration::OldCopy;
 use roadstead_core::model::plan::Plan;
-use roadstead_core::model::{ClusterId, Tenant, TenantSpec};
+use roadstead_core::model::{ClusterId, Name, Tenant, TenantSpec};
 use roadstead_core::reconcile::backup::RESTORES_AT_ONCE;
 use roadstead_core::rules::orphan_named;
 use roadstead_core::state::State;
 use roadstead_wire::backup::{HAVE_BACKUPS, wall_time};
+
+use super::class_checks::why_values_differ;
 
 /// The assumed time for a restore's volumes and pods, in seconds.
 const PREPARATION_S: u64 = 30;
@@ -111,5 +113,21 @@ fn notes_on_backups(state: &State, plan: &Plan) -> Vec<String> {
             "a later tenant with the name {name} may run as the orphan {namespace} in {cluster}: --restore starts the earlier one"
         ))
     });
-    oldest.into_iter().chain(live).chain(moving).chain(changed).chain(failed).chain(twice).collect()
+    let spec_of = |name: &Name| state.tenant(name.as_str()).map(|tenant| tenant.spec);
+    let ended = points.iter().find(|(_, name)| spec_of(name).is_some_and(|spec| state.backup_policy(&spec).is_none()));
+    let ended = ended.map(|(point, name)| {
+        format!(
+            "tenants such as {name} no longer have `backup`: --restore brings their last backup, which is {} min old",
+            minutes_since(point)
+        )
+    });
+    let unfit = points.iter().find_map(|(point, name)| {
+        let (class, version) = &point.class;
+        let why = match state.class(class.as_str(), version) {
+            Some(_) => why_values_differ(state, &spec_of(name)?, point)?,
+            None => format!("the backup's class {class}@{version} was deleted"),
+        };
+        Some(format!("tenants such as {name} stay stopped until you correct this: {why}"))
+    });
+    [oldest, live, moving, changed, failed, twice, ended, unfit].into_iter().flatten().collect()
 }

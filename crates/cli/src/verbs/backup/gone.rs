@@ -15,7 +15,7 @@ use super::recovery::Recovery;
 use super::restoring::{began, last_at, warn_if_live};
 use super::status_of;
 use crate::failure::{BatchResult, Exit, Failure};
-use crate::output::backups::{document, phrase};
+use crate::output::backups::{document, phrase, time};
 use crate::output::flags::Report;
 use crate::output::{print_note, status};
 use crate::verbs::settling::until_settled;
@@ -23,6 +23,8 @@ use crate::verbs::waiting::Waiting;
 
 /// How many tenants' repositories are read at a time. Each run of restic keeps a core busy for half a second.
 const AT_ONCE: usize = 8;
+/// How many backups a refusal offers.
+const LISTED: usize = 6;
 
 pub(super) struct Gone<'a> {
     pub(super) client: &'a Client,
@@ -36,6 +38,8 @@ struct Found {
     repository: String,
     /// When the repository's oldest backup began.
     since: (i64, i32),
+    /// If a restore has followed the last backup, which may so have data that was given up: the times of the last backups.
+    doubtful: Option<Vec<String>>,
     backup: v1::Backup,
     saved: Saved,
 }
@@ -130,14 +134,8 @@ impl Gone<'_> {
             for (store, spec, key) in self.keys.stores() {
                 let location = format!("{}/{repository}", spec.location.trim_end_matches('/'));
                 let opened = Repository::of_environment(location, recover(repository, key).unwrap_or_default());
-                match self.read(opened).await {
-                    Ok(read) => found.extend(read.map(|(since, backup, saved)| Found {
-                        since,
-                        store: store.to_owned(),
-                        repository: repository.clone(),
-                        backup,
-                        saved,
-                    })),
+                match self.read(store, repository, opened).await {
+                    Ok(read) => found.extend(read),
                     Err(why) => errors.push(format!("store/{store}: {why}")),
                 }
             }
@@ -149,15 +147,20 @@ impl Gone<'_> {
         latest(name, found)
     }
 
-    async fn read(&self, repository: Repository) -> Result<Option<((i64, i32), v1::Backup, Saved)>, roadstead_agent::interpreter::Failed> {
+    async fn read(&self, store: &str, name: &str, repository: Repository) -> Result<Option<Found>, roadstead_agent::interpreter::Failed> {
         let points = repository.clone().list().await?;
-        let chosen = last_at(&Vec::from_iter(points.iter().map(wire_point)), self.at.unwrap_or(jiff::Timestamp::MAX));
-        let Some(point) = points.iter().find(|point| Some(wire_point(point)) == chosen) else { return Ok(None) };
-        if self.at.is_none() && points.last() != Some(point) {
-            print_note!("warning: a restore has followed the last backup in {repository:?}; --at chooses an earlier backup");
-        }
-        let since = points.iter().map(|it| began(&wire_point(it))).min().unwrap_or_default();
-        Ok(Some((since, wire_point(point), repository.saved(point).await?)))
+        let all = Vec::from_iter(points.iter().map(wire_point));
+        let Some(backup) = last_at(&all, self.at.unwrap_or(jiff::Timestamp::MAX)) else { return Ok(None) };
+        let Some(point) = points.iter().find(|point| wire_point(point) == backup) else { return Ok(None) };
+        let last_times = || all.iter().rev().take(LISTED).map(|it| format!("{} ({:?})", time(it), it.cause())).collect();
+        Ok(Some(Found {
+            store: store.to_owned(),
+            repository: name.to_owned(),
+            since: all.iter().map(began).min().unwrap_or_default(),
+            doubtful: (self.at.is_none() && points.last() != Some(point)).then(last_times),
+            saved: repository.saved(point).await?,
+            backup,
+        }))
     }
 }
 
@@ -177,6 +180,10 @@ fn latest(name: &str, mut found: Vec<Found>) -> Result<Found, Failure> {
         }
         print_note!("warning: tenant/{name} has several repositories, and the latest backup wins: {each}");
     }
+    if let Some(times) = found.last().and_then(|it| it.doubtful.as_ref()) {
+        return Err(Failure::failed(format!("a restore has followed the last backup of tenant/{name}, and may have given its data up"))
+            .hint(format!("choose a backup with --at; the last ones are {}", times.join(", "))));
+    }
     found.pop().ok_or_else(|| {
         Failure::new(Exit::NotFound, format!("tenant/{name} has no such backup"))
             .hint(format!("for a bucket, name its folder {name}.DIGITS"))
@@ -193,12 +200,19 @@ mod tests {
     fn written(repository: &str, first: i64, last: u64) -> Found {
         let backup = v1::Backup { time: Some(wire_timestamp(Timestamp(last * 1000))), ..Default::default() };
         let saved = Saved { tenant: Default::default(), class: Default::default(), secrets: Default::default() };
-        Found { store: "vault".to_owned(), repository: repository.to_owned(), since: (first, 0), backup, saved }
+        Found { store: "vault".to_owned(), repository: repository.to_owned(), since: (first, 0), doubtful: None, backup, saved }
     }
 
     #[test]
     fn a_later_repository_wins_unless_both_were_written_at_the_same_time() {
         let chosen = |first| latest("acme", vec![written("new", first, 9), written("old", 1, 5)]).ok().map(|it| it.repository);
         assert_eq!([6, 4].map(chosen), [Some("new".to_owned()), None]);
+    }
+
+    #[test]
+    fn only_the_latest_repository_must_end_with_a_backup() {
+        let doubtful = |found| Found { doubtful: Some(Vec::new()), ..found };
+        assert!(latest("acme", vec![written("new", 6, 9), doubtful(written("old", 1, 5))]).is_ok());
+        assert!(latest("acme", vec![doubtful(written("new", 6, 9)), written("old", 1, 5)]).is_err());
     }
 }

@@ -20,17 +20,19 @@ use crate::verbs::waiting::Waiting;
 
 pub(in crate::verbs) struct Recovery {
     keys: Keys,
-    /// The failover that begins the restores, and its revision. Earlier restores are not the plan's.
+    /// The failover that begins the restores, and its revision. Restores that have ended before are not the plan's.
     plan: Option<(String, Revision)>,
     /// The tenants with a backup whose outcome is open.
     open: BTreeSet<String>,
-    /// The tenants that have arrived in the lost cluster since the plan was made. The plan's outcome leaves them out.
+    /// The tenants that have arrived since the plan was made, or have left with an earlier plan. The plan's outcome leaves them out.
     unlisted: BTreeSet<String>,
+    /// The tenants whose restores were open at the start, as after an earlier plan.
+    begun: BTreeSet<String>,
 }
 
 impl Recovery {
     pub(super) fn of_new_tenants(keys: Keys, open: BTreeSet<String>) -> Self {
-        Self { keys, plan: None, open, unlisted: BTreeSet::new() }
+        Self { keys, plan: None, open, unlisted: BTreeSet::new(), begun: BTreeSet::new() }
     }
 
     /// Checks that the keys open the backups of all tenants of a plan.
@@ -47,9 +49,10 @@ impl Recovery {
                 && status::deletion(tenant).is_none()
         };
         let tenants = client.tenants_wanted("", false, usize::MAX, is_restored).await?;
+        let begun = tenants.iter().filter(|it| status_of(it).restore.as_ref().is_some_and(is_open)).map(|it| it.name.clone()).collect();
         let open: BTreeSet<_> = tenants.into_iter().map(|it| keys.password(&it).map(|_| it.name)).collect::<Result<_, _>>()?;
         let plan = Some((plan.name, plan.revision.as_ref().and_then(revision).unwrap_or_default()));
-        Ok(Self { keys, plan, unlisted: &open - &listed, open })
+        Ok(Self { keys, plan, unlisted: &open - &listed, open, begun })
     }
 
     /// Waits until the plan has ended, and each restore has ended or failed. Returns the restored tenants.
@@ -80,7 +83,8 @@ impl Recovery {
                     continue;
                 };
                 self.keys.unlock(client, &tenant).await?;
-                let restore = status_of(&tenant).restore.filter(|it| it.id.as_ref().and_then(revision) > planned_at).unwrap_or_default();
+                let is_followed = |it: &v1::Restore| it.id.as_ref().and_then(revision) > planned_at || self.begun.contains(&name);
+                let restore = status_of(&tenant).restore.filter(is_followed).unwrap_or_default();
                 let status = tenant.status.unwrap_or_default();
                 unplaced += usize::from(status.binding.is_none());
                 if let Some(trouble) = status.trouble.filter(|it| it.kind() == v1::trouble::Kind::Blocked && is_open(&restore))
