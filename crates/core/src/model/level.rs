@@ -193,6 +193,7 @@ impl FeatureLevel {
     /// A tenant is restored in its soak time and beside old copies. A revert pins its backups, and a repeated request ends a restore's error.
     /// A restore of the service keeps track of first backups, and of the repositories of a tenant that has returned from a purge. A request
     /// replaces a restore whose end the service has forgotten, and an undo does not repeat one. A clone has only its backup's secrets.
+    /// A deleted tenant in a lost cluster does not hold its companions back in a failover.
     pub const RESTORES_AFTER_MOVES: Self = Self(23);
 }
 

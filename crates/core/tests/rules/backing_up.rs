@@ -105,17 +105,30 @@ fn a_failover_restores_tenants_with_a_backup_even_if_they_must_wait_for_room() {
     }
 }
 
+/// In `c0`, the tenants `app`, `other` and `db` have backups, and `db` must stay with `app`.
+fn tied() -> Fleet {
+    let mut fleet = fleet_with(&[]);
+    for tenant in ["app", "other", "db"] {
+        add_tenant(&mut fleet, tenant, "c0");
+    }
+    let term = AffinityTerm { kind: AffinityKind::Together, target: AffinityTarget::Tenant(name("app")), topology: TopologyKey::Cluster };
+    let constraints = Constraints { affinity: vec![term], ..Constraints::default() }.into();
+    fleet.must(Ask::UpdateTenant { spec: Box::new(TenantSpec { constraints, ..fleet.tenant("db").spec }), expected: None });
+    fleet
+}
+
+#[test]
+fn a_deleted_companion_in_the_lost_cluster_does_not_hold_a_tenant_back() {
+    let mut fleet = tied();
+    fleet.must(Ask::ReleaseTenant { name: name("app"), purge: false, expected: None });
+    fail_over(&mut fleet);
+    assert_ne!(home_of(&fleet, "db"), "c0");
+}
+
 #[test]
 fn a_failover_places_tenants_that_must_stay_together_only_where_all_of_them_fit() {
     for has_room in [true, false] {
-        let mut fleet = fleet_with(&[]);
-        for tenant in ["app", "other", "db"] {
-            add_tenant(&mut fleet, tenant, "c0");
-        }
-        let term =
-            AffinityTerm { kind: AffinityKind::Together, target: AffinityTarget::Tenant(name("app")), topology: TopologyKey::Cluster };
-        let constraints = Constraints { affinity: vec![term], ..Constraints::default() }.into();
-        fleet.must(Ask::UpdateTenant { spec: Box::new(TenantSpec { constraints, ..fleet.tenant("db").spec }), expected: None });
+        let mut fleet = tied();
         for (cluster, count) in [("c1", 9), ("c2", 9), ("c3", 8)] {
             for number in 0..count {
                 fleet.must(Ask::AdoptTenant { spec: Box::new(spec(&format!("{cluster}-{number}"))), cluster: name(cluster), shard: None });

@@ -121,6 +121,10 @@ fn notes_on_backups(state: &State, plan: &Plan) -> Vec<String> {
             minutes_since(point)
         )
     });
+    let earlier = points.iter().find(|(point, name)| spec_of(name).is_some_and(|spec| (spec.class, spec.version) != point.class));
+    let earlier = earlier.map(|(Point { class: (class, version), .. }, name)| {
+        format!("tenants such as {name} return to the class version of their backup, {class}@{version}")
+    });
     let unfit = points.iter().find_map(|(point, name)| {
         let (class, version) = &point.class;
         let why = match state.class(class.as_str(), version) {
@@ -129,5 +133,5 @@ fn notes_on_backups(state: &State, plan: &Plan) -> Vec<String> {
         };
         Some(format!("tenants such as {name} stay stopped until you correct this: {why}"))
     });
-    [oldest, live, moving, changed, failed, twice, ended, unfit].into_iter().flatten().collect()
+    [oldest, live, moving, changed, failed, twice, ended, earlier, unfit].into_iter().flatten().collect()
 }

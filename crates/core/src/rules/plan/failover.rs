@@ -34,7 +34,11 @@ pub(crate) fn for_restart(state: &State, mut ledger: Ledger, tenant: &Tenant, lo
     let mut spec = tenant.spec.clone();
     ledger.remove_places(&spec, &places(tenant));
     if may_have_companions(state, &spec) {
-        let is_down = |other: &Tenant| matches!(other.phase, Phase::Bound { binding, .. } if binding.cluster == lost);
+        let counts_deleted = state.level() >= FeatureLevel::RESTORES_AFTER_MOVES;
+        let is_down = |other: &Tenant| {
+            let is_there = other.phase.binding().is_some_and(|binding| binding.cluster == lost);
+            is_there && (matches!(other.phase, Phase::Bound { .. }) || counts_deleted && other.phase.is_deleted())
+        };
         for other in state.tenants_of_cluster(lost).filter(|other| other.id != tenant.id && is_down(other)) {
             let mut kept = places(&other);
             kept.retain(|place| place.binding.cluster == lost);
