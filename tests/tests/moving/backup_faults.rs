@@ -418,6 +418,8 @@ async fn a_cluster_that_returns_stops_the_tenant_and_keeps_its_volume_until_the_
     .await?;
 
     fleet.run(&["uncordon", SOURCE])?;
+    let refusal = fleet.run(&["restore", "acme", "--to", SOURCE, "--accept-loss"]).err().context("the tenant has moved")?;
+    says(&refusal.to_string(), &["has an orphan", "nothing was changed"])?;
     fail_over(&fleet, TARGET, SOURCE).await?;
     has_noise(&fleet, SOURCE, &saved)?;
     let replaced: Value = serde_json::from_slice(&restic(&fleet, &["snapshots", "--json", "--tag", "cause=Replaced"])?)?;

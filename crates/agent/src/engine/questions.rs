@@ -16,6 +16,9 @@ use crate::interpreter::{DesiredTenant, Failed, Interpreter};
 const MAX_QUESTIONS: usize = 4;
 /// Time limit for an answer. The placement service waits a little longer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
+/// The first observation of a tenant may only start the watches and lookups that it needs. A check of a move waits a second for them.
+const OBSERVE_TRIES: usize = 20;
+const OBSERVE_PAUSE: Duration = Duration::from_millis(50);
 
 /// The tasks that answer questions. They are aborted when the agent ends.
 #[derive(Debug, Default)]
@@ -35,6 +38,13 @@ impl Questions {
         let found = async move {
             let tenant = tenant.map_err(Failed::Refused)?;
             if question.check_move {
+                // Without an observation, the check would miss an orphan.
+                for _ in 0..OBSERVE_TRIES {
+                    if cluster.observe(&tenant).is_ok() {
+                        break;
+                    }
+                    tokio::time::sleep(OBSERVE_PAUSE).await;
+                }
                 let check = move_check::check(&cluster, &tenant).await?;
                 let volumes = move_check::volumes(&cluster, &tenant, &check).await?;
                 return Ok(v1::AnswerDiffRequest {

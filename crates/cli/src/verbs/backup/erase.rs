@@ -57,6 +57,7 @@ pub(in crate::verbs) async fn erase(
             return Ok((!status.earlier.is_empty()).then(|| left.hint(hint)));
         }
         if let Some(why) = status.erasure.map_or_else(|| Some("a request for a backup has ended the erasure".to_owned()), |it| it.error) {
+            let next = format!("{next}, or leave out --erase and delete {} in the store yourself", status.repository);
             return Err(Failure::failed(format!("cannot {what}: {why}")).hint(next));
         }
         waiting.check("the backups are being erased", next)?;

@@ -103,6 +103,9 @@ impl Restore {
             Exit::NotFound => failure.hint("--recovery-key restores a tenant that was purged, or belongs to another fleet"),
             _ => failure,
         })?;
+        if let Some(cluster) = &self.to {
+            check_target(client, name, cluster).await?;
+        }
         let (backup, dry_run) = (choose(client, &tenant, self.at).await?, self.dry_run || !self.accept_loss);
         let request = v1::RestoreTenantRequest {
             request_id: request_id(),
@@ -126,6 +129,15 @@ impl Restore {
         }
         self.report.document(&document(&backup))
     }
+}
+
+/// Fails if the target would refuse the move after the restore. Other obstacles, such as a lost volume, may end with the restore.
+async fn check_target(client: &Client, name: &str, cluster: &str) -> Result<(), Failure> {
+    let (name, to) = (name.to_owned(), cluster.to_owned());
+    let request = v1::MoveTenantRequest { request_id: request_id(), name, to, dry_run: true, ..Default::default() };
+    let forecast = send!(client, "check the move", migration, move_tenant, request).ok().and_then(|answer| answer.forecast);
+    let obstacle = forecast.into_iter().flat_map(|it| it.lacks).find(|why| why.starts_with(&format!("cluster {cluster}: ")));
+    obstacle.map_or(Ok(()), |why| Err(Failure::failed(why).hint("nothing was changed: remove the cause, or restore without --to")))
 }
 
 fn tenant_or_repository(text: &str) -> Result<String, String> {
