@@ -88,11 +88,10 @@ impl Fleet {
             json!({"location": fleet.s3.location(), "credentials": "backups", "recoveryKey": fleet.run("backup key recovery.key")?});
         until("the service accepts stores", || async { fleet.apply("BackupStore", "vault", &store) }).await?;
         cli::run(&fleet.group, 1, &["apply", "-f", concat!(env!("CARGO_MANIFEST_DIR"), "/tests/backups/fleet.yaml")])?;
-        let sites = tokio::try_join!(
-            Site::join(source, &fleet.group, &relay, shares_disks),
-            Site::join(target, &fleet.group, &relay, shares_disks)
-        )?;
-        Ok((fleet, sites.into()))
+        // A join blocks its task while it imports images. Meanwhile, the API server would close the other join's new connection.
+        let source = Site::join(source, &fleet.group, &relay, shares_disks).await?;
+        let target = Site::join(target, &fleet.group, &relay, shares_disks).await?;
+        Ok((fleet, [source, target]))
     }
 
     /// Runs `roadstead`, and returns its standard output. Splits `line` at spaces.
