@@ -482,6 +482,8 @@ fn removal_intent(id: TenantId, home: &NamespaceSeen) -> Option<TenantIntent> {
         adoption: None,
         refill: None,
         deny_egress: false,
+        sleep: roadstead_core::model::sleep::SleepIntent::default(),
+        spare: None,
         links: Default::default(),
         restore: Default::default(),
         vacated: Default::default(),

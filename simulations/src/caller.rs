@@ -247,6 +247,8 @@ pub fn tenant(name: &Name, owner: u64, class: &str, value: u64) -> TenantSpec {
         priority: 0,
         deletion_protection: false,
         deny_egress: false,
+        sleep_after: None,
+        spare: None,
         adoption: None,
         backup: None,
         deadline: None,

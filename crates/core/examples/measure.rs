@@ -56,6 +56,8 @@ fn spec(number: usize) -> TenantSpec {
         priority: 0,
         deletion_protection: false,
         deny_egress: false,
+        sleep_after: None,
+        spare: None,
         adoption: None,
         backup: None,
         deadline: None,

@@ -243,6 +243,8 @@ fn spec(index: usize, life: &Life) -> TenantSpec {
         priority: 0,
         deletion_protection: false,
         deny_egress: false,
+        sleep_after: None,
+        spare: None,
         adoption: None,
         backup: None,
         deadline: None,

@@ -99,6 +99,8 @@ pub fn place(number: u64, wait: bool) -> Request {
         priority: 0,
         deletion_protection: false,
         deny_egress: false,
+        sleep_after: None,
+        spare: None,
         adoption: None,
         backup: None,
         deadline: None,

@@ -6,6 +6,8 @@ use serde::de::{Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::backup::BackupPolicy;
+use super::grown::Grown;
+use super::spare::Spares;
 use super::{Bytes, Millis, Name, Requests, Revision};
 
 /// The maximum length of a version, in bytes.
@@ -46,16 +48,17 @@ pub struct ClassVersion {
     pub created: Revision,
     /// How the tenants are backed up, unless they have a policy of their own.
     pub backup: Option<BackupPolicy>,
+    pub spares: Option<Spares>,
 }
 
-/// A class with a policy begins with an empty text, which is no name, and the policy. Other classes have the bytes of earlier formats.
+/// A class with a policy or spares begins with an empty text, which is no name, and these fields. Other classes have the bytes of earlier formats.
 impl Serialize for ClassVersion {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let Self { name, version, requests, volumes, retain, values_schema, template, created, backup } = self;
+        let Self { name, version, requests, volumes, retain, values_schema, template, created, backup, spares } = self;
         let rest = (version, requests, volumes, retain, values_schema, template, created);
-        match backup {
-            None => (name, rest).serialize(serializer),
-            Some(_) => ("", (backup, name), rest).serialize(serializer),
+        match Grown::of(backup.as_ref(), *spares) {
+            Grown::None => (name, rest).serialize(serializer),
+            grown => ("", (grown, name), rest).serialize(serializer),
         }
     }
 }
@@ -77,12 +80,13 @@ impl<'de> Visitor<'de> for StoredClass {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut parts: A) -> Result<ClassVersion, A::Error> {
         let short = || A::Error::custom("a class version ends early");
-        let (backup, name) = match parts.next_element::<&str>()?.ok_or_else(short)? {
+        let (grown, name) = match parts.next_element::<&str>()?.ok_or_else(short)? {
             "" => parts.next_element()?.ok_or_else(short)?,
-            name => (None, Name::new(name).map_err(A::Error::custom)?),
+            name => (Grown::None, Name::new(name).map_err(A::Error::custom)?),
         };
+        let (backup, spares) = grown.split();
         let (version, requests, volumes, retain, values_schema, template, created) = parts.next_element()?.ok_or_else(short)?;
-        Ok(ClassVersion { name, version, requests, volumes, retain, values_schema, template, created, backup })
+        Ok(ClassVersion { name, version, requests, volumes, retain, values_schema, template, created, backup, spares })
     }
 }
 

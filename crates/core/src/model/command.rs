@@ -116,7 +116,9 @@ pub enum Command {
     /// Record a report of capacity and phases. Reported facts are accepted even if they exceed a limit.
     Report(Box<Report>),
     /// Mark a cluster as silent: the leader had no contact with its agent for the time in the policy.
-    MarkSilent { cluster: ClusterId },
+    MarkSilent {
+        cluster: ClusterId,
+    },
     /// Create or replace a pool.
     PutPool {
         spec: PoolSpec,
@@ -128,7 +130,9 @@ pub enum Command {
         name: Name,
     },
     /// Create a class version.
-    PutClass { class: Box<ClassVersion> },
+    PutClass {
+        class: Box<ClassVersion>,
+    },
     /// Delete a class version.
     DeleteClass {
         /// Name of the class.
@@ -270,6 +274,9 @@ pub enum Command {
     ControlAdoption(Name, super::AdoptionControl),
     /// Requires [`super::FeatureLevel::BACKUPS`].
     Backup(Box<super::backup::BackupCommand>),
+    /// This command and the next require [`FeatureLevel::SLEEP`].
+    Sleep(super::sleep::SleepCommand),
+    Spare(super::spare::SpareCommand),
 }
 
 impl Command {

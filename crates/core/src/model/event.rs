@@ -58,7 +58,9 @@ pub enum EventKind {
         shard: ShardId,
     },
     /// The tenant's cluster was removed with `forget`. Newer feature levels record [`Self::ClusterForgotten`] instead.
-    Forgotten { cluster: ClusterId },
+    Forgotten {
+        cluster: ClusterId,
+    },
     /// The tenant became misplaced, or its constraints hold again. Requires [`super::FeatureLevel::MISPLACED_EVENTS`].
     Misplaced {
         /// Whether the tenant is misplaced now.
@@ -162,6 +164,11 @@ pub enum EventKind {
     RestoreBegan(Timestamp),
     /// The error says why the restore was aborted.
     RestoreEnded(Result<(), String>),
+    /// This variant and the next two require [`super::FeatureLevel::SLEEP`].
+    FellAsleep,
+    Woke,
+    /// The tenant began as the spare with this name.
+    SpareTaken(Name),
 }
 
 impl EventKind {

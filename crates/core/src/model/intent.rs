@@ -7,6 +7,8 @@ use super::join::Digest;
 use super::migration::{Side, Stage};
 use super::secret::{PublicKey, SecretsIntent};
 use super::shared_storage::{ReattachIntent, Vacated};
+use super::sleep::SleepIntent;
+use super::spare::Spare;
 use super::{Adoption, Bytes, Epoch, Millis, Name, Owner, Requests, Revision, Role, ShardId, TenantId, VolumeUid};
 
 /// One of a tenant's volumes.
@@ -61,6 +63,8 @@ pub struct TenantIntent {
     /// Set while the volumes receive the data of a backup.
     pub refill: Option<Refill>,
     pub deny_egress: bool,
+    pub sleep: SleepIntent,
+    pub spare: Option<Spare>,
 }
 
 /// Which volumes a restore may write to.

@@ -195,9 +195,12 @@ impl FeatureLevel {
     /// replaces a restore whose end the service has forgotten, and an undo does not repeat one. A clone has only its backup's secrets.
     /// A deleted tenant in a lost cluster does not hold its companions back in a failover.
     pub const RESTORES_AFTER_MOVES: Self = Self(23);
+
+    /// Agents report which tenants sleep, pools count sleepers with a share, and classes have spares.
+    pub const SLEEP: Self = Self(24);
 }
 
 /// The level of the first release.
 pub const FIRST_LEVEL: FeatureLevel = FeatureLevel(1);
 /// The highest level that this version understands.
-pub const SUPPORTED_LEVEL: FeatureLevel = FeatureLevel(23);
+pub const SUPPORTED_LEVEL: FeatureLevel = FeatureLevel(24);

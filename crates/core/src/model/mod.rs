@@ -53,6 +53,8 @@ pub mod join;
 pub mod approval;
 pub mod secret;
 pub mod backup;
+pub mod sleep;
+pub mod spare;
 
 pub use adoption::{Adoption, AdoptionControl};
 pub use class::{ClassVersion, MAX_TEMPLATE_BYTES, MAX_VERSION_LEN, TENANT_NAME, VolumeSpec};

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::sleep::FULL_SHARE;
 use super::{Name, Revision};
 
 /// Whether the machines of a pool are owned or billed.
@@ -25,6 +26,7 @@ pub enum PoolPolicy {
 
 /// A pool as an operator declares it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "StoredSpec", into = "StoredSpec")]
 pub struct PoolSpec {
     pub name: Name,
     /// Owned or billed.
@@ -35,6 +37,42 @@ pub struct PoolSpec {
     pub price_micros: u64,
     /// Spread or pack.
     pub policy: PoolPolicy,
+    /// The percentage of their CPU, memory, pods and attachments that a cluster reserves for tenants that may sleep or are hibernated.
+    /// Any other value than [`FULL_SHARE`] requires [`super::FeatureLevel::SLEEP`].
+    pub sleep_share: u32,
+}
+
+/// The fields of a [`PoolSpec`] in the order of their encoding.
+type StoredSpec = (Name, PoolKind, u32, u64, StoredPolicy);
+
+/// The first two variants have the bytes of a [`PoolPolicy`].
+#[derive(Serialize, Deserialize)]
+enum StoredPolicy {
+    Spread,
+    Pack,
+    V2 { policy: PoolPolicy, sleep_share: u32 },
+}
+
+impl From<StoredSpec> for PoolSpec {
+    fn from((name, kind, order, price_micros, stored): StoredSpec) -> Self {
+        let (policy, sleep_share) = match stored {
+            StoredPolicy::Spread => (PoolPolicy::Spread, FULL_SHARE),
+            StoredPolicy::Pack => (PoolPolicy::Pack, FULL_SHARE),
+            StoredPolicy::V2 { policy, sleep_share } => (policy, sleep_share),
+        };
+        Self { name, kind, order, price_micros, policy, sleep_share }
+    }
+}
+
+impl From<PoolSpec> for StoredSpec {
+    fn from(PoolSpec { name, kind, order, price_micros, policy, sleep_share }: PoolSpec) -> Self {
+        let stored = match (policy, sleep_share) {
+            (PoolPolicy::Spread, FULL_SHARE) => StoredPolicy::Spread,
+            (PoolPolicy::Pack, FULL_SHARE) => StoredPolicy::Pack,
+            _ => StoredPolicy::V2 { policy, sleep_share },
+        };
+        (name, kind, order, price_micros, stored)
+    }
 }
 
 /// Price of one GB (10^9 bytes) that leaves a region of a pool's clusters, in millionths of the fleet's currency. The price is stored separately from

@@ -243,6 +243,8 @@ pub enum Ask {
     ControlAdoption(Name, super::AdoptionControl),
     /// Requires [`super::FeatureLevel::BACKUPS`].
     Backup(Box<super::backup::BackupCommand>),
+    /// Requires [`super::FeatureLevel::SLEEP`].
+    Sleep(super::sleep::SleepCommand),
 }
 
 /// A request about a roll-out.

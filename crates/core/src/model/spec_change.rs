@@ -34,6 +34,8 @@ pub enum SpecChange {
     DeletionProtection(bool),
     /// The deadline changed.
     Deadline,
+    /// The tenant's own idle time changed. Requires [`super::FeatureLevel::SLEEP`].
+    Sleep,
 }
 
 impl SpecChange {
@@ -49,6 +51,7 @@ impl SpecChange {
             (old.priority != new.priority, Self::Priority(new.priority)),
             (old.deletion_protection != new.deletion_protection, Self::DeletionProtection(new.deletion_protection)),
             (old.deadline != new.deadline, Self::Deadline),
+            (old.sleep_after != new.sleep_after, Self::Sleep),
         ];
         let mut changes: Vec<Self> = fields.into_iter().filter_map(|(differs, change)| differs.then_some(change)).collect();
         let detached = old_volumes.iter().filter(|volume| new_volumes.iter().all(|other| other.name != volume.name));
@@ -81,6 +84,7 @@ impl SpecChange {
             Self::Priority(priority) => format!("priority set to {priority}"),
             Self::DeletionProtection(is_on) => format!("deletion protection switched {}", if *is_on { "on" } else { "off" }),
             Self::Deadline => "deadline changed".to_owned(),
+            Self::Sleep => "idle time before sleep changed".to_owned(),
         }
     }
 }

@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize, Serializer};
 
 use super::backup::BackupPolicy;
 use super::grown::Grown;
-use super::{Adoption, AffinityTarget, Bytes, Constraints, Name, Owner, Requests, Timestamp, VolumeSpec};
+use super::spare::Spare;
+use super::{Adoption, AffinityTarget, Bytes, Constraints, Millis, Name, Owner, Requests, Timestamp, VolumeSpec};
 
 /// The maximum length of a tenant's `values`, in bytes.
 pub const MAX_VALUES_BYTES: usize = 16 << 10;
@@ -67,10 +68,17 @@ pub struct TenantSpec {
     pub backup: Option<Box<BackupPolicy>>,
     /// Whether the `egress` of the class is left out, as for a clone.
     pub deny_egress: bool,
+    /// Replaces the idle time after which the class's tenants sleep. Zero means never.
+    pub sleep_after: Option<Millis>,
+    /// Set by the service if the tenant is a spare, or began as one. Callers cannot change it.
+    pub spare: Option<Spare>,
 }
 
 /// The deadline, and the fields that were added later.
-pub(crate) type GrownDeadline = Grown<Timestamp, Grown<Box<Adoption>, Grown<Box<BackupPolicy>, bool>>>;
+pub(crate) type GrownDeadline = Grown<Timestamp, Grown<Box<Adoption>, Grown<Box<BackupPolicy>, GrownFlag>>>;
+
+/// `deny_egress`, whose bytes are those of an `Option<()>`, and the fields that were added later.
+type GrownFlag = Grown<(), Grown<Millis, Option<Spare>>>;
 
 /// The fields of a [`TenantSpec`] in the order of their encoding.
 type StoredSpec =
@@ -82,7 +90,9 @@ impl From<StoredSpec> for TenantSpec {
         let (desired, priority, deletion_protection, grown, constraints, requests) = rest;
         let (deadline, later) = grown.split();
         let (adoption, latest) = later.split();
-        let (backup, deny_egress) = latest.split();
+        let (backup, flag) = latest.split();
+        let (deny_egress, sleep) = flag.split();
+        let (sleep_after, spare) = sleep.split();
         Self {
             name,
             owner,
@@ -99,7 +109,9 @@ impl From<StoredSpec> for TenantSpec {
             requests,
             adoption,
             backup,
-            deny_egress,
+            deny_egress: deny_egress.is_some(),
+            sleep_after,
+            spare,
         }
     }
 }
@@ -107,12 +119,19 @@ impl From<StoredSpec> for TenantSpec {
 impl Serialize for TenantSpec {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let first = (&self.name, &self.owner, &self.class, &self.version, &self.values, &self.hostnames, &self.volumes);
-        let grown = Grown::of(self.deadline, Grown::of(self.adoption.as_ref(), Grown::of(self.backup.as_ref(), self.deny_egress)));
+        let flag = Grown::of(self.deny_egress.then_some(()), Grown::of(self.sleep_after, self.spare.as_ref()));
+        let grown = Grown::of(self.deadline, Grown::of(self.adoption.as_ref(), Grown::of(self.backup.as_ref(), flag)));
         (first, (self.desired, self.priority, self.deletion_protection, grown, &self.constraints, self.requests)).serialize(serializer)
     }
 }
 
 impl TenantSpec {
+    /// Whether the tenant is a spare that no caller has taken.
+    #[must_use]
+    pub fn is_spare(&self) -> bool {
+        self.spare.as_ref().is_some_and(|spare| !spare.is_taken)
+    }
+
     /// The size of a volume for this tenant: the size in `volumes`, or else the size in the class.
     #[must_use]
     pub fn size_of(&self, volume: &VolumeSpec) -> Bytes {

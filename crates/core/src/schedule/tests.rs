@@ -91,6 +91,8 @@ fn spec(number: usize, owner_number: u8, cpu: u64, constraints: Constraints) -> 
         priority: 0,
         deletion_protection: false,
         deny_egress: false,
+        sleep_after: None,
+        spare: None,
         adoption: None,
         backup: None,
         deadline: None,

@@ -144,6 +144,8 @@ mod tests {
                 priority: -5,
                 deletion_protection: true,
                 deny_egress: false,
+                sleep_after: None,
+                spare: None,
                 adoption: None,
                 backup: None,
                 deadline: Some(Timestamp(99)),

@@ -101,6 +101,8 @@ pub fn spec(text: &str) -> TenantSpec {
         priority: 0,
         deletion_protection: false,
         deny_egress: false,
+        sleep_after: None,
+        spare: None,
         adoption: None,
         backup: None,
         deadline: None,

@@ -207,6 +207,8 @@ fn stand_in(requests: Requests, region: &str) -> TenantSpec {
         priority: 0,
         deletion_protection: false,
         deny_egress: false,
+        sleep_after: None,
+        spare: None,
         adoption: None,
         backup: None,
         deadline: None,

@@ -43,6 +43,8 @@ fn wanted(id: u64, index: u64, role: Role) -> TenantIntent {
         adoption: None,
         refill: None,
         deny_egress: false,
+        sleep: crate::model::sleep::SleepIntent::default(),
+        spare: None,
         links: Default::default(),
         restore: Default::default(),
         vacated: Default::default(),
