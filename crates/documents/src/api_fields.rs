@@ -14,7 +14,8 @@ const ROOTS: [(&str, &str); 9] = [
 ];
 
 /// Parts of paths whose name in documents does not follow from the rules in [`word`].
-const RENAMED: [(&str, &str); 26] = [
+const RENAMED: [(&str, &str); 27] = [
+    (".sleep_after", ".sleep.after"),
     (".values_schema_json", ".values"),
     (".template_json", ""),
     (".requests.total", ".requests"),

@@ -71,7 +71,7 @@ impl Change {
                 Object::Policy(v1::Policy { spec: Some(wire), revision: None })
             }
             (Spec::Pool(spec), current) => {
-                Object::Pool(v1::Pool { spec: Some(whole_pool(&name, spec, current.as_ref())), name, revision: None })
+                Object::Pool(v1::Pool { spec: Some(whole_pool(&name, spec, current.as_ref())), name, ..v1::Pool::default() })
             }
             (Spec::Window(spec), _) => Object::Window(v1::MaintenanceWindow { name, spec: Some(spec.into()), ..Default::default() }),
             (Spec::Store(spec), _) => Object::Store(v1::BackupStore { name, spec: Some(spec.into()), revision: None }),

@@ -20,6 +20,7 @@ use crate::findings::Findings;
 use crate::is_default;
 use crate::quantity::{Bytes, Label, Span, duration_from_wire, duration_to_wire};
 use crate::resources::Requests;
+use crate::sleep::Spares;
 
 /// Maximum number of manifest files in a class.
 pub const MAX_MANIFESTS: usize = 256;
@@ -74,6 +75,15 @@ pub struct ClassSpec {
     /// Steps that stop a tenant.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quiesce: Option<Value>,
+    /// When idle tenants sleep, and which requests do not wake them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sleep: Option<Value>,
+    /// How many tenants are started in advance, so that a new tenant runs at once.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub spares: Option<Spares>,
+    /// Steps that give a spare its name, owner, hostnames and values.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub personalise: Option<Value>,
     /// Processes that run for a tenant in a local cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub local: Option<Value>,
@@ -228,6 +238,10 @@ struct Template {
     #[serde(skip_serializing_if = "Option::is_none")]
     quiesce: Option<Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    sleep: Option<Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    personalise: Option<Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     local: Option<Value>,
 }
 
@@ -248,6 +262,7 @@ impl ClassSpec {
             findings.add("spec.requests.largestPod.memory", "must not be more than spec.requests.memory, the sum over all pods");
         }
         self.backup.iter().for_each(|policy| policy.check(findings));
+        self.spares.iter().for_each(|spares| spares.check(findings));
         let mut seen = BTreeMap::new();
         for (index, volume) in self.volumes.iter().enumerate() {
             if let Some(first) = seen.insert(&volume.name, index) {
@@ -303,6 +318,7 @@ impl ClassSpec {
             retain: Millis(self.retain.0),
             values_schema: self.values_schema().unwrap_or_default(),
             backup: None,
+            spares: self.spares.and_then(Spares::to_wire).as_ref().and_then(roadstead_wire::spares::spares_unchecked),
             template: template_of(self),
             created: Revision::default(),
         })
@@ -354,6 +370,7 @@ impl ClassSpec {
             revision: None,
             tenants: 0,
             backup: self.backup.as_ref().map(Into::into),
+            spares: self.spares.and_then(Spares::to_wire),
             digest: String::new(),
         }
     }
@@ -378,6 +395,8 @@ fn template_of(spec: &ClassSpec) -> String {
         drops: spec.drops.clone(),
         ready: spec.ready.clone(),
         quiesce: spec.quiesce.clone(),
+        sleep: spec.sleep.clone(),
+        personalise: spec.personalise.clone(),
         local: spec.local.clone(),
     };
     serde_json::to_string(&template).expect("the template has text keys and finite numbers")
@@ -427,6 +446,9 @@ impl From<&v1::Class> for ClassSpec {
             backup: wire.backup.as_ref().map(Into::into),
             ready: template.ready,
             quiesce: template.quiesce,
+            sleep: template.sleep,
+            spares: wire.spares.as_ref().map(Into::into),
+            personalise: template.personalise,
             local: template.local,
         }
     }

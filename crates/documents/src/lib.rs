@@ -2,8 +2,8 @@
 //!
 //! In reading order; a module imports only earlier ones:
 //! - YAML: [`tree`] (nodes with positions), [`read`] (converts nodes to types), [`quantity`], [`findings`];
-//! - the specs, each with its conversion to and from the API's messages: [`resources`], [`constraint`], [`backup`], [`tenant`]; [`glob`], [`class`];
-//!   [`cluster`]; [`template`], [`cloud`], [`pool`]; [`moves`], [`plans`], [`policy`]; [`window`];
+//! - the specs, each with its conversion to and from the API's messages: [`resources`], [`constraint`], [`backup`], [`sleep`], [`tenant`];
+//!   [`glob`], [`class`]; [`cluster`]; [`template`], [`cloud`], [`pool`]; [`moves`], [`plans`], [`policy`]; [`window`];
 //! - whole documents: [`document`], [`files`] (reads and checks a complete input), [`schema`], [`api_fields`] (for refusals of the service);
 //! - the comparison of `apply` and `diff`: [`object`], [`change`].
 
@@ -15,6 +15,7 @@ pub mod findings;
 pub mod resources;
 pub mod constraint;
 pub mod backup;
+pub mod sleep;
 pub mod tenant;
 pub mod glob;
 pub mod class;

@@ -1,6 +1,7 @@
 //! Documents of pools, and their conversion to and from the API's messages.
 
 use roadstead_api::v1;
+use roadstead_wire::sleep::FULL_SHARE;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -27,6 +28,10 @@ pub struct PoolSpec {
     /// Price of one GB (10^9 bytes) that leaves a region of the pool's clusters, with at most 6 decimals.
     #[serde(default, skip_serializing_if = "Price::is_zero")]
     pub egress_price: Price,
+    /// The percentage with which tenants count that may sleep or are hibernated; 100 if omitted. Storage and the tenant cap count in full.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 100))]
+    pub sleep_share: Option<u32>,
     /// How clusters are rented for a pool of kind `burst`. If omitted, the pool rents none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cloud: Option<Box<Cloud>>,
@@ -35,6 +40,9 @@ pub struct PoolSpec {
 impl PoolSpec {
     /// Checks rules that involve several fields.
     pub fn check(&self, check_join: CheckJoin, findings: &mut Findings) {
+        if let Some(share) = self.sleep_share.filter(|share| !(1..=FULL_SHARE).contains(share)) {
+            findings.add("spec.sleepShare", format!("is {share}; it must be a percentage from 1 to {FULL_SHARE}"));
+        }
         let Some(cloud) = &self.cloud else { return };
         if self.kind != PoolKind::Burst {
             findings.add("spec.cloud", "only a pool of kind `burst` can rent clusters");
@@ -80,6 +88,7 @@ impl From<&PoolSpec> for v1::PoolSpec {
             price_micros: doc.price.0,
             policy: policy.into(),
             egress_price_micros: Some(doc.egress_price.0),
+            sleep_share: Some(doc.sleep_share.unwrap_or(FULL_SHARE)),
             // An empty message removes earlier settings.
             cloud: Some(doc.cloud.as_deref().map(Into::into).unwrap_or_default()),
         }
@@ -102,6 +111,7 @@ impl From<&v1::PoolSpec> for PoolSpec {
             price: Price(wire.price_micros),
             policy,
             egress_price: Price(wire.egress_price_micros.unwrap_or(0)),
+            sleep_share: wire.sleep_share.filter(|share| *share != FULL_SHARE),
             cloud: wire.cloud.as_ref().filter(|cloud| **cloud != v1::CloudSpec::default()).map(|cloud| Box::new(cloud.into())),
         }
     }

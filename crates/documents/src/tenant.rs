@@ -7,6 +7,7 @@ use std::str::FromStr;
 use roadstead_api::v1;
 use roadstead_class::Class;
 use roadstead_core::model::intent::TenantIntent;
+use roadstead_core::model::sleep::SleepIntent;
 use roadstead_core::model::{self, Adoption, MAX_VALUES_BYTES, Name, Owner};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -18,6 +19,7 @@ use crate::findings::Findings;
 use crate::is_default;
 use crate::quantity::{Bytes, Label, OwnerName};
 use crate::read::shortened;
+use crate::sleep::TenantSleep;
 
 /// An isolated single-tenant instance of an application.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -57,6 +59,9 @@ pub struct TenantSpec {
     /// Replaces the `backup` of the class.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<BackupPolicy>,
+    /// Replaces the idle time in the `sleep` of the class.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sleep: Option<TenantSleep>,
     /// Rules for the placement.
     #[serde(default, skip_serializing_if = "is_default")]
     pub constraints: Constraints,
@@ -116,6 +121,7 @@ impl TenantSpec {
             findings.add("spec.values", format!("has {values} bytes as JSON; at most {MAX_VALUES_BYTES} are allowed"));
         }
         self.backup.iter().for_each(|policy| policy.check(findings));
+        self.sleep.iter().for_each(|sleep| sleep.check(findings));
         self.constraints.check("spec.constraints", findings);
     }
 
@@ -135,6 +141,7 @@ impl TenantSpec {
             values: Value::Object(self.values.clone()).to_string(),
             hostnames: self.hostnames.clone(),
             adoption: namespace.map(|namespace| Box::new(Adoption { namespace, is_confined: false })),
+            sleep: SleepIntent { after: self.sleep.map(|sleep| model::Millis(sleep.after.0.0)), ..plain.sleep },
             ..plain
         })
     }
@@ -179,6 +186,7 @@ impl From<&TenantSpec> for v1::TenantSpec {
             desired: desired.into(),
             priority: doc.priority,
             backup: doc.backup.as_ref().map(Into::into),
+            sleep_after: doc.sleep.map(Into::into),
             deletion_protection: doc.deletion_protection,
             deny_egress: doc.deny_egress,
             deadline: doc.deadline.as_deref().and_then(|text| timestamp_to_wire(text).ok()),
@@ -204,6 +212,7 @@ impl From<&v1::TenantSpec> for TenantSpec {
             volumes: wire.volumes.iter().map(|volume| (volume.name.clone(), Bytes(volume.size_bytes))).collect(),
             priority: wire.priority,
             backup: wire.backup.as_ref().map(Into::into),
+            sleep: wire.sleep_after.as_ref().map(Into::into),
             deletion_protection: wire.deletion_protection,
             deny_egress: wire.deny_egress,
             deadline: wire.deadline.as_ref().map(timestamp_from_wire),
