@@ -4,7 +4,8 @@ use std::borrow::Cow;
 use std::fmt;
 
 use roadstead_api::v1;
-use roadstead_wire::check::{At, Check};
+use roadstead_wire::sleep::{MAX_IDLE_TIME, MIN_IDLE_TIME};
+use roadstead_wire::spares::MAX_SPARES;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{self, Deserializer, MapAccess, Visitor};
@@ -57,10 +58,9 @@ impl JsonSchema for IdleTime {
 
 impl TenantSleep {
     pub(crate) fn check(self, findings: &mut Findings) {
-        let mut check = Check::default();
-        if roadstead_wire::sleep::idle_time(&mut check, At::Top("after"), &self.into()).is_none() {
-            let most = Span(roadstead_wire::sleep::MAX_IDLE_TIME.0);
-            findings.add("spec.sleep.after", format!("must be from 1s to {most}; to keep the tenant awake, write `never`"));
+        let (after, least, most) = (self.after.0, Span(MIN_IDLE_TIME.0), Span(MAX_IDLE_TIME.0));
+        if after != Span(0) && !(least..=most).contains(&after) {
+            findings.add("spec.sleep.after", format!("must be from {least} to {most}; to keep the tenant awake, write `never`"));
         }
     }
 }
@@ -146,9 +146,8 @@ impl Spares {
     }
 
     pub(crate) fn check(self, findings: &mut Findings) {
-        let most = roadstead_wire::spares::MAX_SPARES;
-        if self.to_wire().is_some_and(|wire| wire.count > most) {
-            findings.add("spec.spares", format!("must be at most {most}"));
+        if self.to_wire().is_some_and(|wire| wire.count > MAX_SPARES) {
+            findings.add("spec.spares", format!("must be at most {MAX_SPARES}"));
         }
     }
 }

@@ -39,6 +39,7 @@ pub fn class(check: &mut Check, wire: Option<&v1::Class>) -> Option<ClassVersion
     let values_schema = values_schema(check, at.field("values_schema_json"), &wire.values_schema_json);
     let template = template(check, at.field("template_json"), &wire.template_json);
     let backup = check.optional(at.field("backup"), wire.backup.as_ref(), crate::backup::policy);
+    let spares = check.optional(at.field("spares"), wire.spares.as_ref(), crate::spares::spares);
     Some(ClassVersion {
         name: name?,
         version: version?,
@@ -48,6 +49,7 @@ pub fn class(check: &mut Check, wire: Option<&v1::Class>) -> Option<ClassVersion
         values_schema: values_schema?,
         template: template?,
         backup: backup?,
+        spares: spares?,
         created: Revision::default(),
     })
 }
@@ -71,6 +73,7 @@ pub fn class_unchecked(wire: &v1::Class) -> Result<ClassVersion, Unknown> {
         values_schema: wire.values_schema_json.clone(),
         template: wire.template_json.clone(),
         backup: wire.backup.as_ref().and_then(|it| crate::backup::policy(&mut Check::default(), At::Top("backup"), it)),
+        spares: wire.spares.as_ref().and_then(crate::spares::spares_unchecked),
         created: wire.revision.as_ref().and_then(revision).unwrap_or_default(),
     })
 }
@@ -133,5 +136,6 @@ pub fn wire_without_template(class: &ClassVersion, tenants: u32) -> v1::Class {
         tenants,
         digest: class_digest(class),
         backup: class.backup.as_ref().map(crate::backup::wire_policy),
+        spares: class.spares.map(crate::spares::wire_spares),
     }
 }

@@ -9,13 +9,14 @@ use roadstead_core::model::{
     Resource,
 };
 use roadstead_core::rules::shared_storage::declared_storage;
+use roadstead_core::rules::sleep::too_many_awake;
 use roadstead_core::state::State;
 
 use crate::check::{At, Check};
 use crate::inventory::{wire_capacity, wire_growth, wire_info};
 use crate::shared_storage::wire_storage;
 use crate::values::{wire_resources, wire_revision, wire_timestamp};
-use crate::{constraints, details};
+use crate::{constraints, details, sleep};
 
 /// The longest UID of a cluster in bytes. The UID of a Kubernetes object has 36 characters.
 pub const MAX_UID_LEN: usize = 64;
@@ -141,6 +142,8 @@ pub fn wire(state: &State, cluster: &Cluster) -> v1::Cluster {
             silent: cluster.silent,
             overfull: ledger.overfull(cluster.id),
             no_capacity: ledger.has_no_capacity(cluster.id),
+            sleep: sleep::wire_savings(&state.sleepers_in(cluster.id), &state.sleep_credit(cluster.id)),
+            too_many_awake: too_many_awake(state, cluster.id).unwrap_or_default(),
             info: state.info_of(cluster.id).map(wire_info),
             has_agent: cluster.has_agent,
             last_contact: None,

@@ -179,6 +179,9 @@ pub fn wire_event(event: &TenantEvent, name: &dyn Fn(ClusterId) -> String) -> v1
         EventKind::RestoreBegan(time) => ("restore-began", format!("gets the backup of {}", wire_timestamp(*time))),
         EventKind::RestoreEnded(Ok(())) => ("restore-ended", "has the data of its backup".to_owned()),
         EventKind::RestoreEnded(Err(why)) => ("restore-aborted", why.clone()),
+        EventKind::FellAsleep => ("fell-asleep", "stopped until a request arrives".to_owned()),
+        EventKind::Woke => ("woke", "no longer sleeps".to_owned()),
+        EventKind::SpareTaken(spare) => ("spare-taken", format!("took the spare {spare}, which was running already")),
         EventKind::Undeleted => ("undeleted", "restored".to_owned()),
         EventKind::Adopted { cluster, shard } => {
             ("adopted", format!("recorded in {} shard {}, where the tenant ran already", name(*cluster), shard.0))

@@ -39,7 +39,7 @@ pub fn put_cluster(check: &mut Check, message: &v1::PutClusterRequest, level: Fe
 /// The pool's name, and a request that a leader at the feature level of `state` understands.
 pub fn put_pool(check: &mut Check, message: &v1::PutPoolRequest, state: &State) -> Option<(Name, Ask)> {
     let expected = check.expected_revision(message.expected_revision.as_ref());
-    let (spec, egress) = (pool::pool(check, message.pool.as_ref()), pool::egress(check, message.pool.as_ref()));
+    let (spec, egress) = (pool::pool(check, message.pool.as_ref(), state), pool::egress(check, message.pool.as_ref()));
     let (expected, spec, egress) = (expected?, spec?, egress?);
     let (name, level) = (spec.name.clone(), state.level());
     let is_older = level < FeatureLevel::CHECKED_POOLS || state.cloud(&name).is_some_and(|known| known.isolation == Isolation::Unstated);

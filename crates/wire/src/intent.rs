@@ -15,6 +15,7 @@ use roadstead_core::model::{Adoption, Bytes, Millis, Name, Owner, Role, ShardId}
 
 use crate::errors::Unknown;
 use crate::values::{requests_unchecked, revision, tenant_id, wire_duration, wire_requests, wire_revision};
+use crate::{sleep, spares};
 
 /// The intent of a tenant.
 ///
@@ -38,6 +39,8 @@ pub fn intent(wire: &v1::TenantIntent) -> Result<TenantIntent, Unknown> {
         removal_approved: wire.removal_agreed,
         adoption: wire.adoption.as_ref().map(adoption).transpose()?,
         deny_egress: wire.deny_egress,
+        sleep: wire.sleep.as_ref().map(sleep::intent).unwrap_or_default(),
+        spare: wire.spare.as_ref().map(spares::spare).transpose()?,
         refill: wire.refill.map(|is_saved| match (is_saved, wire.replaces_orphan) {
             (true, _) => Refill::Saved,
             (false, true) => Refill::Outdated,
@@ -64,11 +67,13 @@ pub fn wire_intent(intent: &TenantIntent) -> v1::TenantIntent {
         storage: volume.storage.clone(),
         uid: volume.uid.map(|uid| uid.to_string()).unwrap_or_default(),
     };
+    // An older agent ignores a tenant without a role. It may remove a spare that no caller has taken, whose name is still its first one.
+    let is_hidden = intent.adoption.is_some() || intent.spare.as_ref().is_some_and(|spare| spare.is_taken || intent.role == Role::Run);
     v1::TenantIntent {
         uid: intent.id.to_string(),
         epoch: Some(wire_revision(intent.epoch)),
         shard: u32::from(intent.shard.0),
-        role: if intent.adoption.is_some() { WireRole::Unspecified } else { wire_role(intent.role) }.into(),
+        role: if is_hidden { WireRole::Unspecified } else { wire_role(intent.role) }.into(),
         adoption: intent.adoption.as_ref().map(|it| v1::AdoptionIntent {
             namespace: it.namespace.to_string(),
             confined: it.is_confined,
@@ -84,6 +89,8 @@ pub fn wire_intent(intent: &TenantIntent) -> v1::TenantIntent {
         requests: Some(wire_requests(&intent.requests)),
         backup: None,
         deny_egress: intent.deny_egress,
+        sleep: sleep::wire_intent(intent.sleep),
+        spare: intent.spare.as_ref().map(|it| v1::SpareIntent { spare: Some(spares::wire_spare(it)), role: wire_role(intent.role).into() }),
         refill: intent.refill.map(|refill| refill == Refill::Saved),
         replaces_orphan: intent.refill == Some(Refill::Outdated),
         has_unlisted_data: intent.restore.has_unlisted_data,
@@ -243,7 +250,8 @@ fn adoption(wire: &v1::AdoptionIntent) -> Result<Box<Adoption>, Unknown> {
 }
 
 fn role(wire: &v1::TenantIntent) -> Result<Role, Unknown> {
-    match WireRole::try_from(wire.adoption.as_ref().map_or(wire.role, |adoption| adoption.role)) {
+    let hidden = wire.adoption.as_ref().map(|adoption| adoption.role).or(wire.spare.as_ref().map(|spare| spare.role));
+    match WireRole::try_from(hidden.unwrap_or(wire.role)) {
         Ok(WireRole::Run) => Ok(Role::Run),
         Ok(WireRole::Hold) => Ok(Role::Hold),
         Ok(WireRole::Receive) => Ok(Role::Receive),

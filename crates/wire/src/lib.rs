@@ -6,8 +6,8 @@
 //!
 //! In reading order; a module imports only earlier ones:
 //! - calls: [`identity`] (of callers), [`errors`], [`check`] (of fields), [`values`] (revisions, times, amounts), [`json`];
-//! - the fleet: [`constraints`], [`window`], [`maintenance`], [`backup`], [`class`], [`inventory`], [`details`], [`shared_storage`], [`cluster`],
-//!   [`cloud`], [`pool`], [`capacity`] (rented and forecast);
+//! - the fleet: [`constraints`], [`window`], [`maintenance`], [`backup`], [`sleep`], [`spares`], [`class`], [`inventory`], [`details`],
+//!   [`shared_storage`], [`cluster`], [`cloud`], [`pool`], [`capacity`] (rented and forecast);
 //! - agents: [`intent`], [`report`], [`observation`], [`notices`], [`secret`], [`movers`], [`backup_agents`];
 //! - tenants and their moves: [`old_copy`], [`move_troubles`], [`migration`], [`tenant`], [`explain`];
 //! - operations: [`rollout`], [`plan_policy`], [`plan`], [`policy`], [`request_id`], [`fleet_requests`].
@@ -22,6 +22,8 @@ pub mod constraints;
 pub mod window;
 pub mod maintenance;
 pub mod backup;
+pub mod sleep;
+pub mod spares;
 pub mod class;
 pub mod inventory;
 pub mod details;

@@ -2,13 +2,14 @@
 
 use prost_types::{Duration, Timestamp};
 use roadstead_api::v1;
+use roadstead_api::v1::tenant_intent::Role;
 use roadstead_core::model::plan::Plan;
 use roadstead_core::model::{Millis, Name, Policy, Pool, Revision};
 use roadstead_core::state::State;
 
 use crate::check::{At, Check};
 use crate::{
-    class, cloud, cluster, details, intent, inventory, json, movers, observation, plan, plan_policy, policy, pool, rollout, tenant,
+    class, cloud, cluster, details, intent, inventory, json, movers, observation, plan, plan_policy, policy, pool, rollout, sleep, tenant,
 };
 
 const AT: At<'static> = At::Top("message");
@@ -75,11 +76,13 @@ fn an_intent_stays_the_same() {
         replaces_orphan: false,
         has_unlisted_data: true,
         stops_for_restore: true,
+        sleep: Some(v1::SleepIntent { after: duration(0), asleep: true, order: v1::SleepOrder::Wake.into(), order_revision: revision(8) }),
+        spare: None,
         deny_egress: false,
         uid: TENANT_UID.into(),
         epoch: revision(2),
         shard: 7,
-        role: v1::tenant_intent::Role::Receive.into(),
+        role: Role::Receive.into(),
         name: "acme".into(),
         owner: "acme-gmbh".into(),
         class: "shop".into(),
@@ -101,6 +104,35 @@ fn an_intent_stays_the_same() {
         let wire = v1::TenantIntent { refill, replaces_orphan, ..wire.clone() };
         assert_eq!(intent::wire_intent(&intent::intent(&wire).unwrap()), wire);
     }
+    for (taken, role, for_older_agents) in [
+        (false, Role::Run, Role::Unspecified),
+        (false, Role::Absent, Role::Absent),
+        (true, Role::Run, Role::Unspecified),
+        (true, Role::Receive, Role::Unspecified),
+    ] {
+        let spare = Some(v1::SpareIntent { spare: Some(v1::Spare { first_name: "spare-1".into(), taken }), role: role.into() });
+        let wire = v1::TenantIntent { spare, role: for_older_agents.into(), sleep: None, ..wire.clone() };
+        assert_eq!(intent::wire_intent(&intent::intent(&wire).unwrap()), wire);
+    }
+}
+
+#[test]
+fn a_report_of_sleep_stays_the_same_without_unknown_activities() {
+    let seen = |activity, answered| v1::SeenSleep { uid: TENANT_UID.into(), epoch: revision(2), activity, answered };
+    let wire = [seen(1, None), seen(2, revision(3)), seen(3, None), seen(99, None)];
+    let read = checked(|check| sleep::seen(check, &wire));
+    assert_eq!(read.iter().map(sleep::wire_seen).collect::<Vec<_>>(), wire[..3]);
+}
+
+#[test]
+fn a_share_for_sleepers_is_refused_until_all_replicas_know_it() {
+    let put = |sleep_share| {
+        let wire = v1::Pool { name: "home".into(), spec: Some(v1::PoolSpec { sleep_share, ..Default::default() }), ..Default::default() };
+        Check::all(|check| pool::pool(check, Some(&wire), &State::default())).map(|spec| spec.sleep_share)
+    };
+    assert_eq!((put(None).unwrap(), put(Some(100)).unwrap()), (100, 100));
+    assert!(put(Some(20)).unwrap_err().message().contains("upgrade all replicas first"));
+    assert!(put(Some(0)).unwrap_err().message().contains("from 1 to 100"));
 }
 
 #[test]
@@ -113,6 +145,7 @@ fn a_class_stays_the_same_for_the_service_and_for_agents() {
         retain: duration(60),
         values_schema_json: r#"{"type":"object"}"#.into(),
         template_json: "{}".into(),
+        spares: Some(v1::Spares { count: 20, per: v1::spares::Per::Region.into() }),
         ..v1::Class::default()
     };
     let version = checked(|check| class::class(check, Some(&given)));
@@ -136,6 +169,7 @@ fn a_tenants_spec_stays_the_same() {
         deletion_protection: true,
         deny_egress: false,
         namespace: "legacy".to_owned(),
+        sleep_after: duration(900),
         deadline: Some(Timestamp { seconds: 1_800_000_000, nanos: 5_000_000 }),
         constraints: Some(v1::Constraints { regions: vec!["eu".into()], ..v1::Constraints::default() }),
     };
@@ -317,13 +351,14 @@ fn a_pool_stays_the_same() {
     let spec = v1::PoolSpec {
         kind: v1::pool_spec::Kind::Burst.into(),
         order: 21,
+        sleep_share: None,
         price_micros: 22,
         policy: v1::pool_spec::Policy::Pack.into(),
         egress_price_micros: Some(23),
         cloud: Some(settings.clone()),
     };
-    let wire = v1::Pool { name: "burst".into(), spec: Some(spec), revision: None };
-    let spec = checked(|check| pool::pool(check, Some(&wire)));
+    let wire = v1::Pool { name: "burst".into(), spec: Some(spec), ..v1::Pool::default() };
+    let spec = checked(|check| pool::pool(check, Some(&wire), &State::default()));
     let egress = checked(|check| pool::egress(check, Some(&wire))).unwrap();
     let cloud = checked(|check| cloud::cloud(check, &spec.name, Some(&settings))).unwrap();
     let stored = Pool { spec, created: Revision::default(), changed: Revision::default() };

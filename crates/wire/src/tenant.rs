@@ -16,8 +16,8 @@ use roadstead_core::state::State;
 use crate::check::{At, Check, excerpt};
 use crate::class::MAX_VOLUMES;
 use crate::observation::wire_volume;
-use crate::values::{cluster_names, wire_requests, wire_revision, wire_timestamp};
-use crate::{backup, constraints, migration, observation};
+use crate::values::{cluster_names, wire_duration, wire_requests, wire_revision, wire_timestamp};
+use crate::{backup, constraints, migration, observation, sleep, spares};
 
 /// The longest hostname (RFC 1035).
 const MAX_HOSTNAME_LEN: usize = 253;
@@ -43,6 +43,7 @@ pub fn spec_at(check: &mut Check, at: At<'_>, name: Option<Name>, wire: &v1::Ten
     let constraints = constraints::constraints(check, at.field("constraints"), wire.constraints.as_ref());
     let namespace = if wire.namespace.is_empty() { None } else { Some(check.name(at.field("namespace"), &wire.namespace)?) };
     let backup = check.optional(at.field("backup"), wire.backup.as_ref(), backup::policy);
+    let sleep_after = check.optional(at.field("sleep_after"), wire.sleep_after.as_ref(), sleep::idle_time);
     Some(TenantSpec {
         name: name?,
         owner: owner?,
@@ -59,6 +60,8 @@ pub fn spec_at(check: &mut Check, at: At<'_>, name: Option<Name>, wire: &v1::Ten
         constraints: Arc::new(constraints?),
         requests: Requests::default(),
         backup: backup?.map(Box::new),
+        sleep_after: sleep_after?,
+        spare: None,
         adoption: namespace.map(|namespace| Box::new(Adoption { namespace, is_confined: false })),
     })
 }
@@ -139,6 +142,8 @@ pub fn wire(tenant: &Tenant, facts: Option<&TenantFacts>, cluster_name: &dyn Fn(
             cluster_silent: false,
             restoring: false,
             backup: None,
+            sleep: None,
+            spare: tenant.spec.spare.as_ref().map(spares::wire_spare),
             requests: Some(wire_requests(&tenant.spec.requests)),
             retained_until: match tenant.phase {
                 Phase::Retained { until, .. } => Some(wire_timestamp(until)),
@@ -171,6 +176,7 @@ pub fn wire_in(state: &State, tenant: &Tenant) -> v1::Tenant {
     let status = wire.status.get_or_insert_default();
     status.cluster_silent = cluster.is_some_and(|cluster| cluster.silent);
     status.restoring = state.fenced_count() > 0;
+    status.sleep = state.sleep_of(tenant.id).map(sleep::wire_status);
     status.old_copies = crate::old_copy::wire_all(state, tenant);
     if matches!(tenant.phase, Phase::Pending { .. }) {
         status.reason.extend(crate::capacity::shortage_messages(state).map(|message| format!("; {message}")));
@@ -239,6 +245,7 @@ pub fn wire_spec(spec: &TenantSpec) -> v1::TenantSpec {
         deny_egress: spec.deny_egress,
         deadline: spec.deadline.map(wire_timestamp),
         backup: spec.backup.as_deref().map(backup::wire_policy),
+        sleep_after: spec.sleep_after.map(wire_duration),
         constraints: constraints::wire(&spec.constraints),
         namespace: spec.adoption.as_ref().map(|it| it.namespace.to_string()).unwrap_or_default(),
     }
@@ -299,6 +306,7 @@ fn merge_field(into: &mut v1::TenantSpec, from: &v1::TenantSpec, path: &str) -> 
         "deletion_protection" => into.deletion_protection = from.deletion_protection,
         "deny_egress" => into.deny_egress = from.deny_egress,
         "backup" => into.backup.clone_from(&from.backup),
+        "sleep_after" => into.sleep_after = from.sleep_after,
         "deadline" => into.deadline = from.deadline,
         "constraints" => into.constraints.clone_from(&from.constraints),
         _ => {
