@@ -113,7 +113,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} clusters hold more than their limits allow."
-          description: These clusters lost nodes, or their tenant cap was lowered. They take no new tenants, and no tenant is evicted. Add nodes, or raise the cap.
+          description: These clusters lost nodes, their tenant cap was lowered, or too many sleepers are awake. They take no new tenants, and no tenant is evicted. Add nodes, or raise the cap or the pool's `sleepShare`.
       - alert: RoadsteadTenantsMisplaced
         expr: max(roadstead_tenants_misplaced) > 0
         for: 1h

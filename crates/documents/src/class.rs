@@ -371,6 +371,7 @@ impl ClassSpec {
             tenants: 0,
             backup: self.backup.as_ref().map(Into::into),
             spares: self.spares.and_then(Spares::to_wire),
+            stocks: Vec::new(),
             digest: String::new(),
         }
     }

@@ -39,6 +39,7 @@ pub const TABLE: &[(&str, &[Role])] = &[
     ("roadstead.v1.PlacementService/UndeleteTenant", OPERATORS),
     ("roadstead.v1.PlacementService/AdoptTenant", OPERATORS),
     ("roadstead.v1.PlacementService/ControlAdoption", OPERATORS),
+    ("roadstead.v1.PlacementService/ControlSleep", PLACERS),
     ("roadstead.v1.PlacementService/ExplainTenant", &[Admin, Operator, Viewer, Client]),
     ("roadstead.v1.PlacementService/SimulatePlacement", READERS),
     ("roadstead.v1.PlacementService/ListTenantEvents", READERS),

@@ -1,7 +1,8 @@
 //! The filter language of `ListTenants`: terms joined by AND. Errors contain the position in the filter.
 //!
 //! The terms are `cluster = "c"`, `shard = 3`, `owner = "o"`, `class = "shop"`, `version = "1.0.0"`, `phase = PENDING`, `misplaced = true`,
-//! `trouble = true`, `trouble = Blocked,VolumeLost`, `name : "prefix*"` and `name > "acme"`. Values without spaces need no quotation marks.
+//! `trouble = true`, `trouble = Blocked,VolumeLost`, `asleep = true`, `spare = true`, `name : "prefix*"` and `name > "acme"`.
+//! Values without spaces need no quotation marks.
 
 use roadstead_core::model::{ClusterId, Owner, Phase, Tenant, TroubleKind};
 use roadstead_wire::check::excerpt;
@@ -10,6 +11,7 @@ use roadstead_wire::explain::trouble_name;
 /// The longest filter in bytes.
 pub const MAX_FILTER_BYTES: usize = 4096;
 
+const FIELDS: [&str; 11] = ["cluster", "shard", "owner", "class", "version", "phase", "misplaced", "trouble", "asleep", "spare", "name"];
 /// The kinds of troubles, as a tenant's status names them.
 const TROUBLES: [&str; 6] = ["Waits", "Blocked", "VolumeLost", "SecretLost", "HeldBack", "Warning"];
 
@@ -32,6 +34,10 @@ pub struct Filter {
     pub misplaced: Option<bool>,
     /// The kinds of which the tenant's trouble is one. An empty list selects tenants without a trouble.
     pub troubles: Option<Vec<&'static str>>,
+    /// Whether the tenant sleeps.
+    pub asleep: Option<bool>,
+    /// Whether the tenant is a spare that no caller has taken. Without this term, spares do not match.
+    pub spare: Option<bool>,
     /// The beginning of the tenant's name.
     pub prefix: Option<String>,
     /// A name that sorts before the tenant's name. Unlike a page token, this position does not expire.
@@ -66,7 +72,7 @@ pub struct FilterError {
 }
 
 impl Filter {
-    /// Parses a filter. An empty filter matches all tenants.
+    /// Parses a filter. An empty filter matches all tenants except spares.
     ///
     /// # Errors
     /// The first error in the text.
@@ -107,6 +113,7 @@ impl Filter {
             && self.version.as_ref().is_none_or(|version| spec.version == *version)
             && self.phase.is_none_or(|phase| phase.matches(&tenant.phase))
             && self.misplaced.is_none_or(|misplaced| tenant.misplaced == misplaced)
+            && self.spare.unwrap_or(false) == spec.is_spare()
             && self.prefix.as_ref().is_none_or(|prefix| spec.name.as_str().starts_with(prefix.as_str()))
             && self.after.as_ref().is_none_or(|after| spec.name.as_str() > after.as_str())
     }
@@ -175,8 +182,8 @@ impl<'t> Parser<'t> {
         let operator_at = self.position;
         let operator = self.rest().chars().next().unwrap_or(' ');
         let wanted = if field == "name" { ':' } else { '=' };
-        if !matches!(field, "cluster" | "shard" | "owner" | "class" | "version" | "phase" | "misplaced" | "trouble" | "name") {
-            let known = "cluster, shard, owner, class, version, phase, misplaced, trouble, name";
+        if !FIELDS.contains(&field) {
+            let known = FIELDS.join(", ");
             return Self::error(start, format!("unknown field {:?}; the fields are {known}", excerpt(field)));
         }
         let is_position = field == "name" && operator == '>';
@@ -225,6 +232,7 @@ fn set(filter: &mut Filter, field: &str, value: &str) -> Result<bool, String> {
     fn once<T>(slot: &mut Option<T>, value: T) -> bool {
         slot.replace(value).is_none()
     }
+    let flag = || value.parse::<bool>().map_err(|_| format!("{value:?} must be true or false"));
     Ok(match field {
         "cluster" => once(&mut filter.cluster, value.to_owned()),
         "shard" => {
@@ -234,7 +242,9 @@ fn set(filter: &mut Filter, field: &str, value: &str) -> Result<bool, String> {
         "class" => once(&mut filter.class, value.to_owned()),
         "version" => once(&mut filter.version, value.to_owned()),
         "phase" => once(&mut filter.phase, phase(value)?),
-        "misplaced" => once(&mut filter.misplaced, value.parse().map_err(|_| format!("{value:?} must be true or false"))?),
+        "misplaced" => once(&mut filter.misplaced, flag()?),
+        "asleep" => once(&mut filter.asleep, flag()?),
+        "spare" => once(&mut filter.spare, flag()?),
         "trouble" => once(&mut filter.troubles, troubles(value)?),
         _ => match value.strip_suffix('*') {
             Some(prefix) if !prefix.contains('*') => once(&mut filter.prefix, prefix.to_owned()),

@@ -4,7 +4,7 @@
 //! - the replica: [`server`] (starts and stops a replica), [`config`], [`lifecycle`] (the data folder), [`handle`] (the interface for services),
 //!   [`driver`] (the thread that owns the replica), `peers` (the other replicas), `agent_questions`, `group_id`, [`forecaster`],
 //! - connections: [`identity`] (the caller of a request), [`tls`], [`issuer`] (agents' certificates), [`listener`],
-//! - observability: [`metrics`] and `capacity_metrics`, `probes`, [`expiry`] (of certificates),
+//! - observability: [`metrics`], `capacity_metrics` and `sleep_metrics`, `probes`, [`expiry`] (of certificates),
 //! - storage: [`log`] (entries and hard state), [`snapshots`], [`backup`],
 //! - the API: [`auth`], [`filter`] and [`pages`] (of listings), [`watch`] (the stream of changes), [`services`].
 
@@ -24,6 +24,7 @@ pub mod listener;
 pub mod metrics;
 mod capacity_metrics;
 mod trouble_metrics;
+mod sleep_metrics;
 pub mod forecaster;
 mod probes;
 pub mod log;

@@ -20,6 +20,7 @@ use roadstead_core::state::State;
 use crate::capacity_metrics::CapacityMetrics;
 use crate::expiry::Expiry;
 use crate::listener::ListenerCounts;
+use crate::sleep_metrics::SleepMetrics;
 use crate::trouble_metrics::TroubleMetrics;
 
 /// The result of a request.
@@ -80,6 +81,7 @@ pub struct Metrics {
     rollouts: Family<Label, Gauge>,
     capacity: CapacityMetrics,
     troubles: TroubleMetrics,
+    sleep: SleepMetrics,
     conditions: Family<Label, Gauge>,
     clusters: Family<Label, Gauge>,
     plans: Family<Label, Gauge>,
@@ -100,6 +102,7 @@ impl Default for Metrics {
         Self {
             capacity: CapacityMetrics::new(&mut registry),
             troubles: TroubleMetrics::new(&mut registry),
+            sleep: SleepMetrics::new(&mut registry),
             term: plain(&mut registry, "raft_term", "Raft term"),
             leading: plain(&mut registry, "raft_leading", "1 if this replica leads"),
             members: plain(&mut registry, "raft_members", "Members of the group: voters and learners"),
@@ -115,7 +118,7 @@ impl Default for Metrics {
             snapshot_seconds: with_unit(&mut registry, "snapshot_last_duration", "Duration of writing the last snapshot", Unit::Seconds),
             snapshot_bytes: with_unit(&mut registry, "snapshot_last_size", "Size of the last snapshot", Unit::Bytes),
             snapshots: plain(&mut registry, "snapshots", "Snapshots written since the start"),
-            tenants: plain(&mut registry, "tenants", "Tenants in the state"),
+            tenants: plain(&mut registry, "tenants", "Tenants in the state, without spares"),
             pending: plain(&mut registry, "tenants_pending", "Tenants that fit nowhere yet"),
             clusters: plain(&mut registry, "clusters", "Clusters, by state"),
             conditions: plain(&mut registry, "cluster_conditions", "Clusters with a condition, whatever their state"),
@@ -191,11 +194,12 @@ impl Metrics {
     pub fn scrape(&self, state: &State, watchers: usize) {
         let whole = |count: usize| i64::try_from(count).unwrap_or(i64::MAX);
         self.watchers.set(whole(watchers));
-        self.tenants.set(whole(state.tenant_count()));
+        self.tenants.set(whole(state.tenant_count() - state.spares().count()));
         self.pending.set(whole(state.pending_count()));
         self.misplaced.set(whole(state.misplaced_count()));
         self.capacity.scrape(state);
         self.troubles.scrape(state);
+        self.sleep.scrape(state);
         // A rented cluster has no capacity until it is ready, which is no problem.
         let in_service = state.clusters().filter(|cluster| cluster.rented != Some(Resources::default()));
         self.scrape_plans(state);

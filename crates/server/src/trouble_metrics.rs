@@ -63,7 +63,9 @@ impl TroubleMetrics {
         self.scrape_backups(state);
         let untroubled = state.migrations().filter(|(id, _)| state.trouble_of(*id).is_none());
         let held_up = untroubled.filter_map(|(id, _)| shown_trouble(state, &state.tenant_by_id(id)?)).map(|trouble| trouble.kind);
-        let found: Vec<TroubleKind> = state.troubled_tenants().map(|(_, kind)| kind).chain(held_up).collect();
+        let spares: BTreeSet<_> = state.spares().map(|spare| spare.id).collect();
+        let found: Vec<TroubleKind> =
+            state.troubled_tenants().filter(|(id, _)| !spares.contains(id)).map(|(_, kind)| kind).chain(held_up).collect();
         for (label, kinds) in KINDS {
             self.tenants.get_or_create(&[("kind", label)]).set(found.iter().map(|kind| i64::from(kinds.contains(kind))).sum());
         }

@@ -137,5 +137,6 @@ pub fn wire_without_template(class: &ClassVersion, tenants: u32) -> v1::Class {
         digest: class_digest(class),
         backup: class.backup.as_ref().map(crate::backup::wire_policy),
         spares: class.spares.map(crate::spares::wire_spares),
+        stocks: Vec::new(),
     }
 }

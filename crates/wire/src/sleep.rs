@@ -107,8 +107,7 @@ pub fn wire_seen(seen: &SeenSleep) -> v1::SeenSleep {
     }
 }
 
-#[must_use]
-pub fn wire_status(sleep: &Sleep) -> v1::SleepStatus {
+pub(crate) fn wire_status(sleep: &Sleep) -> v1::SleepStatus {
     v1::SleepStatus { asleep: sleep.is_asleep, since: Some(wire_timestamp(sleep.since)), order: wire_order(sleep.order) }
 }
 

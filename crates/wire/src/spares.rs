@@ -2,9 +2,9 @@
 
 use roadstead_api::v1;
 use roadstead_api::v1::spares::Per as WirePer;
-use roadstead_core::model::Name;
 pub use roadstead_core::model::spare::MAX_SPARES;
-use roadstead_core::model::spare::{Per, Spare, Spares};
+use roadstead_core::model::spare::{Per, Spare, Spares, Stock};
+use roadstead_core::model::{ClassVersion, Name};
 
 use crate::check::{At, Check};
 use crate::errors::Unknown;
@@ -31,6 +31,13 @@ pub(crate) fn wire_spares(spares: Spares) -> v1::Spares {
         Per::Region => WirePer::Region,
     };
     v1::Spares { count: spares.count, per: per.into() }
+}
+
+/// Those of `stocks` that belong to a class version.
+#[must_use]
+pub fn wire_stocks(stocks: &[Stock], class: &ClassVersion) -> Vec<v1::SpareStock> {
+    let own = stocks.iter().filter(|stock| stock.class == class.name && stock.version == class.version);
+    own.map(|it| v1::SpareStock { scope: it.scope.clone(), wanted: it.wanted, ready: it.ready, starting: it.starting }).collect()
 }
 
 pub(crate) fn spare(wire: &v1::SpareIntent) -> Result<Spare, Unknown> {

@@ -176,7 +176,7 @@ pub fn wire_in(state: &State, tenant: &Tenant) -> v1::Tenant {
     let status = wire.status.get_or_insert_default();
     status.cluster_silent = cluster.is_some_and(|cluster| cluster.silent);
     status.restoring = state.fenced_count() > 0;
-    status.sleep = state.sleep_of(tenant.id).map(sleep::wire_status);
+    status.sleep = wire_sleep(state, tenant);
     status.old_copies = crate::old_copy::wire_all(state, tenant);
     if matches!(tenant.phase, Phase::Pending { .. }) {
         status.reason.extend(crate::capacity::shortage_messages(state).map(|message| format!("; {message}")));
@@ -198,6 +198,12 @@ pub fn wire_in(state: &State, tenant: &Tenant) -> v1::Tenant {
             backup_trouble(state, tenant).as_ref().map(wire_trouble).filter(|it| should_run || it.kind() == v1::trouble::Kind::Warning);
     }
     wire
+}
+
+/// Whether a tenant sleeps; `None` if it cannot sleep, or is deleted.
+#[must_use]
+pub fn wire_sleep(state: &State, tenant: &Tenant) -> Option<v1::SleepStatus> {
+    state.sleep_of(tenant.id).filter(|_| !tenant.phase.is_deleted()).map(sleep::wire_status)
 }
 
 /// What a restore waits for, or that a backup has failed or is late.

@@ -150,7 +150,7 @@ impl AdminService for Admin {
             feature_level: u32::from(state.level().0),
             digest: format!("{:016x}", state.digest()),
             digest_index: state.revision().index,
-            tenants: state.tenant_count() as u64,
+            tenants: (state.tenant_count() - state.spares().count()) as u64,
             pending: state.pending_count() as u64,
             clusters: u32::try_from(state.clusters().count()).unwrap_or(u32::MAX),
             fenced_clusters: fenced,

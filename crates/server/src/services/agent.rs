@@ -143,6 +143,7 @@ impl AgentService for Agents {
         if let Some(room) = after {
             self.context.submit(by, None, note(room)).await?;
         }
+        super::sleep::report(&self.context, by, &name, message).await?;
         // Submit the backups after the volumes, which the end of a restore needs, and before the movers, so that a target gets its password first.
         if !message.backups.is_empty() && state.level() >= FeatureLevel::BACKUPS && state.fenced_count() == 0 {
             let news = Check::all(|check| check.list(At::Top("backups"), &message.backups, backup_agents::MAX_NEWS, backup_agents::news))?;

@@ -44,6 +44,7 @@ change_messages! {
     "UndeleteTenant": UndeleteTenantRequest,
     "AdoptTenant": AdoptTenantRequest,
     "ControlAdoption": ControlAdoptionRequest,
+    "ControlSleep": ControlSleepRequest,
     "StartRollout": StartRolloutRequest,
     "ControlRollout": ControlRolloutRequest,
     "UndoRollout": UndoRolloutRequest,

@@ -6,11 +6,12 @@ use std::sync::Arc;
 use roadstead_api::v1;
 use roadstead_class::{Class, Finding, Schema};
 use roadstead_core::model::backup::Point;
-use roadstead_core::model::{ClassVersion, Kind, TenantSpec};
+use roadstead_core::model::{ClassVersion, FeatureLevel, Kind, TenantSpec};
 use roadstead_core::state::State;
 use roadstead_wire::errors::{ApiError, Violation};
 
 use super::context::Context;
+use super::sleep::{check_class_level, check_level};
 
 /// The most existing versions of a class that a new version is compared with, newest first.
 const MAX_COMPARED: usize = 16;
@@ -50,6 +51,7 @@ pub(super) fn check_class_in(state: &State, version: &ClassVersion, with: Compar
     if existing.is_some_and(|existing| ClassVersion { created: existing.created, ..version.clone() } == **existing) {
         return Ok(());
     }
+    check_class_level(state, version)?;
     let class = Class::parse(version).map_err(findings)?;
     let found = roadstead_class::check(&class);
     if !found.is_empty() {
@@ -69,11 +71,14 @@ pub(super) fn check_class_in(state: &State, version: &ClassVersion, with: Compar
     if found.is_empty() { Ok(()) } else { Err(findings(found)) }
 }
 
-/// Refuses values that the tenant's class does not accept, and a class that does not exist.
+/// Refuses values that the tenant's class does not accept, a class that does not exist, and an idle time that older replicas do not know.
 ///
 /// # Errors
 /// `INVALID_ARGUMENT` with every violation, `NOT_FOUND` for the class.
 pub(super) async fn check_values(context: &Context, spec: &TenantSpec) -> Result<(), ApiError> {
+    if spec.sleep_after.is_some() && context.state(false).await?.level() < FeatureLevel::SLEEP {
+        check_level(&*context.state(true).await?, "spec.sleep_after")?;
+    }
     if let Some(schema) = context.schemas.get(spec, context.history.classes_version()) {
         return check_values_with(&schema, spec);
     }

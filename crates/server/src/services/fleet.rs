@@ -6,10 +6,12 @@ use roadstead_api::v1;
 use roadstead_api::v1::fleet_service_server::FleetService;
 use roadstead_core::model::plan::PlanRequest;
 use roadstead_core::model::{Ask, Cluster, Kind, Name, Phase, Retry, approval};
+use roadstead_core::rules::spare::stocks;
 use roadstead_core::state::State;
 use roadstead_wire::check::{At, Check};
 use roadstead_wire::errors::ApiError;
 use roadstead_wire::identity::Role;
+use roadstead_wire::spares::wire_stocks;
 use roadstead_wire::values::{wire_duration, wire_revision, wire_timestamp};
 use roadstead_wire::{class, cluster, fleet_requests, maintenance, policy, pool, report};
 use tonic::{Request, Response, Status};
@@ -56,7 +58,7 @@ impl Fleet {
         let Some(cluster) = state.cluster(name.as_str()) else { return error };
         let (mut all, mut retained, mut leaving) = (0, 0, 0);
         let mut moved = 0;
-        for tenant in state.tenants_with_objects_in(cluster.id) {
+        for tenant in state.tenants_with_objects_in(cluster.id).filter(|tenant| !tenant.spec.is_spare()) {
             all += 1;
             match tenant.phase {
                 _ if tenant.old_copy_in(cluster.id).is_some() => moved += 1,
@@ -107,7 +109,7 @@ fn wire_with_contact(state: &State, found: &Cluster, contacts: &LastContacts) ->
 
 fn wire_class(state: &State, name: &str, version: &str) -> Result<v1::Class, ApiError> {
     let found = state.class(name, version).ok_or_else(|| ApiError::not_found(Kind::Class, &format!("{name}@{version}")))?;
-    Ok(class::wire(found, state.class_use(name, version)))
+    Ok(v1::Class { stocks: wire_stocks(&stocks(state), found), ..class::wire(found, state.class_use(name, version)) })
 }
 
 #[tonic::async_trait]
@@ -224,7 +226,7 @@ impl FleetService for Fleet {
 
     async fn list_pools(&self, request: Request<v1::ListPoolsRequest>) -> Result<Response<v1::ListPoolsResponse>, Status> {
         let state = self.context.read(request.into_inner().consistency).await?;
-        let pools = state.pools().map(|pool| pool::wire_in(&state, pool)).collect();
+        let pools = state.pools().map(|pool| pool::wire_with_status(&state, pool)).collect();
         Ok(Response::new(v1::ListPoolsResponse { pools, revision: Some(wire_revision(state.revision())) }))
     }
 
@@ -257,8 +259,10 @@ impl FleetService for Fleet {
 
     async fn list_classes(&self, request: Request<v1::ListClassesRequest>) -> Result<Response<v1::ListClassesResponse>, Status> {
         let state = self.context.read(request.into_inner().consistency).await?;
+        let stocks = stocks(&state);
         let wire = |found: &Arc<roadstead_core::model::ClassVersion>| {
-            class::wire_without_template(found, state.class_use(found.name.as_str(), &found.version))
+            let tenants = state.class_use(found.name.as_str(), &found.version);
+            v1::Class { stocks: wire_stocks(&stocks, found), ..class::wire_without_template(found, tenants) }
         };
         let classes = state.classes().map(wire).collect();
         Ok(Response::new(v1::ListClassesResponse { classes, revision: Some(wire_revision(state.revision())) }))

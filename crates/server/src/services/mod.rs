@@ -3,7 +3,7 @@
 //! A service checks a request, converts it, submits it to the replica through the [`Handle`], and converts the answer. Services make no decisions.
 //! Modules in reading order:
 //! - for all services: [`gate`] (authorisation, concurrency limits, deadlines), [`context`] (shared data), `change` (the first steps of calls that
-//!   change something), [`dry_run`], [`listing`] (pages), `schema_cache` and `class_checks`,
+//!   change something), [`dry_run`], [`listing`] (pages), `schema_cache`, `sleep` and `class_checks`,
 //! - `PlacementService`: [`placement`], `owners`, `tenant_changes`, `place_request` and [`place_stream`], `tenant_reads`, `diff`, `watch_route`,
 //! - `SecretService`: [`secret`],
 //! - `BackupService`: [`backup`],
@@ -21,6 +21,7 @@ mod change;
 pub mod dry_run;
 pub mod listing;
 mod schema_cache;
+mod sleep;
 mod class_checks;
 
 pub mod placement;

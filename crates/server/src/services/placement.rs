@@ -13,7 +13,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::change::ChangeCall;
 use super::context::Context;
 use super::owners::name_holder;
-use super::{diff, place_stream, tenant_changes, tenant_reads, watch_route};
+use super::{diff, place_stream, sleep, tenant_changes, tenant_reads, watch_route};
 use crate::auth::Access;
 
 /// `PlacementService` on one replica.
@@ -75,6 +75,10 @@ impl PlacementService for Placement {
         request: Request<v1::ControlAdoptionRequest>,
     ) -> Result<Response<v1::ControlAdoptionResponse>, Status> {
         Ok(Response::new(tenant_changes::control_adoption(&self.context, &ChangeCall::receive(request)?).await?))
+    }
+
+    async fn control_sleep(&self, request: Request<v1::ControlSleepRequest>) -> Result<Response<v1::ControlSleepResponse>, Status> {
+        Ok(Response::new(sleep::control(&self.context, &ChangeCall::receive(request)?).await?))
     }
 
     async fn diff_tenant(&self, request: Request<v1::DiffTenantRequest>) -> Result<Response<v1::DiffTenantResponse>, Status> {

@@ -43,7 +43,7 @@ pub(super) async fn place(context: &Context, call: &ChangeCall<v1::PlaceTenantRe
     let tenant = match tenant_at(context, &spec, revision).await {
         Some(tenant) => tenant,
         // This request is a late retry, and the tenant has changed since the first answer. So the first answer is built again.
-        None => first_answer(context, &spec, &done, revision),
+        None => first_answer(context, &spec, &done, revision).await,
     };
     Ok(v1::PlaceTenantResponse { tenant: Some(tenant), revision: Some(wire_revision(revision)) })
 }
@@ -196,15 +196,17 @@ async fn tenant_at(context: &Context, spec: &TenantSpec, revision: Revision) -> 
 }
 
 /// Rebuilds the first answer to a placement from the request and its recorded outcome.
-fn first_answer(context: &Context, spec: &TenantSpec, done: &Done, revision: Revision) -> v1::Tenant {
+async fn first_answer(context: &Context, spec: &TenantSpec, done: &Done, revision: Revision) -> v1::Tenant {
     let names = context.history.cluster_names();
     let name_of = |id| names.get(&id).map_or_else(|| format!("#{}", id.0), ToString::to_string);
     let Acknowledgement { uid, phase, binding, revision } = acknowledgement(done, revision, &name_of);
+    let current = current_tenant(context, &spec.name).await.ok();
+    let spare = current.filter(|tenant| tenant.uid == uid).and_then(|tenant| tenant.status?.spare);
     v1::Tenant {
         name: spec.name.to_string(),
         uid,
         spec: Some(tenant::wire_spec(spec)),
-        status: Some(v1::TenantStatus { phase, binding, ..v1::TenantStatus::default() }),
+        status: Some(v1::TenantStatus { phase, binding, spare, ..v1::TenantStatus::default() }),
         revision,
         create_time: None,
     }

@@ -145,6 +145,7 @@ fn page(state: &State, access: &Access, filter: &Filter, after: Option<&str>, si
     let matches = |tenant: &Tenant| {
         filter.matches(tenant, filter.cluster.as_deref().and_then(|name| state.cluster(name)).map(|cluster| cluster.id))
             && access.sees_tenant(state, tenant)
+            && filter.asleep.is_none_or(|wanted| tenant::wire_sleep(state, tenant).is_some_and(|sleep| sleep.asleep) == wanted)
             && (filter.troubles.is_none()
                 || filter.matches_trouble(
                     shown_trouble(state, tenant)
@@ -156,6 +157,7 @@ fn page(state: &State, access: &Access, filter: &Filter, after: Option<&str>, si
     let indexed: Vec<Tenant> = match (&owners, cluster_name) {
         (Some(owners), _) => owners.iter().flat_map(|owner| state.tenants_of_owner(owner)).collect(),
         (None, Some(_)) => cluster.into_iter().flat_map(|cluster| state.tenants_of_cluster(cluster)).collect(),
+        (None, None) if filter.spare == Some(true) => state.spares().collect(),
         (None, None) if !filter.matches_trouble(None) => {
             let troubled = state.troubled_tenants().filter(|(_, kind)| filter.matches_trouble(Some(*kind)));
             let ids: BTreeSet<_> =

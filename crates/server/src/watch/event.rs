@@ -35,6 +35,8 @@ pub struct Entry {
     /// Changed clusters and classes, by the position of their change. They are converted when the entry is added, because they contain counts from
     /// the state at that time.
     converted: HashMap<usize, watch_event::Object>,
+    /// The sleep of the changed tenants that may sleep, by the position of their change. It comes from the state too.
+    sleep: HashMap<usize, v1::SleepStatus>,
     /// The encoded event of each change and [`EventKind`].
     encoded: Vec<[OnceLock<Bytes>; 3]>,
     /// The messages for watchers whose scope contains all objects.
@@ -50,12 +52,12 @@ pub struct Entry {
 }
 
 impl Entry {
-    /// Indexes an applied entry. `state` is needed if clusters or classes have changed.
+    /// Indexes an applied entry. `state` is needed if clusters, classes or tenants that may sleep have changed.
     #[must_use]
     pub fn new(revision: Revision, applied: Arc<Applied>, names: ClusterNames, state: Option<&State>) -> Self {
         let mut by_cluster = HashMap::<Name, Vec<usize>>::new();
         let mut by_owner = HashMap::<Owner, Vec<usize>>::new();
-        let mut converted = HashMap::new();
+        let (mut converted, mut sleep) = (HashMap::new(), HashMap::new());
         for (position, change) in applied.changes.iter().enumerate() {
             match change {
                 Change::Tenant { before, after, .. } => {
@@ -65,6 +67,7 @@ impl Entry {
                         }
                         add_position(&mut by_owner, &tenant.spec.owner, position);
                     }
+                    sleep.extend(state.zip(after.as_ref()).and_then(|(state, after)| Some((position, tenant::wire_sleep(state, after)?))));
                 }
                 Change::Cluster { before, after } => {
                     if let Some(cluster) = after.as_ref().or(before.as_ref()) {
@@ -79,7 +82,7 @@ impl Entry {
         }
         let encoded = applied.changes.iter().map(|_| Default::default()).collect();
         let (all_messages, route_messages, cluster_entries) = (OnceLock::new(), OnceLock::new(), Default::default());
-        Self { revision, applied, names, converted, encoded, all_messages, cluster_entries, route_messages, by_cluster, by_owner }
+        Self { revision, applied, names, converted, sleep, encoded, all_messages, cluster_entries, route_messages, by_cluster, by_owner }
     }
 
     /// Adds the addresses at which traffic enters each cluster, before and after this log entry.
@@ -117,7 +120,9 @@ impl Entry {
             Change::Tenant { after, facts, .. } => after.as_ref().map(|tenant| (tenant, facts)),
             Change::Cluster { .. } | Change::Pool { .. } | Change::Class { .. } | Change::Policy { .. } => None,
         });
-        tenants.find(|(tenant, _)| tenant.spec.name == *name).map(|(tenant, facts)| wire_tenant(tenant, facts.as_deref(), &self.names))
+        tenants
+            .find(|(tenant, _)| tenant.spec.name == *name)
+            .map(|(tenant, facts)| wire_tenant(tenant, facts.as_deref(), None, &self.names))
     }
 
     /// The encoded messages with the events in `scope` after `after_ordinal`: one message, or several if the events are large.
@@ -175,23 +180,23 @@ impl Entry {
             EventKind::Modified => watch_event::Type::Modified,
             EventKind::Deleted => watch_event::Type::Deleted,
         };
-        let change = &self.applied.changes[position];
         let object = match self.converted.get(&position) {
             Some(object) if kind != EventKind::Deleted => object.clone(),
-            Some(_) | None => self.object(change, kind),
+            Some(_) | None => self.object(position, kind),
         };
         encode(&v1::WatchEvent { r#type: wire_type.into(), ordinal: ordinal(position), object: Some(object) })
     }
 
     /// The object of an event after the change; for a deletion, the object before the change.
-    fn object(&self, change: &Change, kind: EventKind) -> watch_event::Object {
+    fn object(&self, position: usize, kind: EventKind) -> watch_event::Object {
         fn pick<T>(before: &Option<Arc<T>>, after: &Option<Arc<T>>, kind: EventKind) -> Arc<T> {
             let (first, second) = if kind == EventKind::Deleted { (before, after) } else { (after, before) };
             first.clone().or_else(|| second.clone()).expect("a change has a before or an after")
         }
-        match change {
+        match &self.applied.changes[position] {
             Change::Tenant { before, after, facts } => {
-                watch_event::Object::Tenant(wire_tenant(&pick(before, after, kind), facts.as_deref(), &self.names))
+                let tenant = pick(before, after, kind);
+                watch_event::Object::Tenant(wire_tenant(&tenant, facts.as_deref(), self.sleep.get(&position).copied(), &self.names))
             }
             Change::Cluster { before, after } => {
                 watch_event::Object::Cluster(cluster::wire_without_status(&pick(before, after, kind).spec))
@@ -207,8 +212,15 @@ impl Entry {
 
 /// Converts a tenant. `names` are the names of clusters at the time of the entry.
 #[must_use]
-pub fn wire_tenant(tenant: &Tenant, facts: Option<&TenantFacts>, names: &HashMap<ClusterId, Name>) -> v1::Tenant {
-    tenant::wire(tenant, facts, &|id| names.get(&id).map_or_else(|| format!("#{}", id.0), ToString::to_string))
+pub fn wire_tenant(
+    tenant: &Tenant,
+    facts: Option<&TenantFacts>,
+    sleep: Option<v1::SleepStatus>,
+    names: &HashMap<ClusterId, Name>,
+) -> v1::Tenant {
+    let mut wire = tenant::wire(tenant, facts, &|id| names.get(&id).map_or_else(|| format!("#{}", id.0), ToString::to_string));
+    wire.status.get_or_insert_default().sleep = sleep;
+    wire
 }
 
 /// Converts a changed cluster or class, because its status contains counts from the state. Returns `None` for other objects.

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use roadstead_api::v1::{self, route_event, watch_event};
 use roadstead_core::model::{Name, Tenant};
 use roadstead_core::state::State;
+use roadstead_wire::tenant::wire_sleep;
 use roadstead_wire::{class, cluster, policy, pool};
 
 use super::event::{self, Frames, wire_tenant};
@@ -97,7 +98,9 @@ impl InitialState {
         let mut last = None;
         let mut count = 0;
         for tenant in self.state.tenants_after(after.as_ref().map(Name::as_str)).take(TENANTS_PER_MESSAGE) {
-            frames.add(&self.tenant(&tenant));
+            if self.scope.sees_tenant(&tenant, &self.names) {
+                frames.add(&self.tenant(&tenant));
+            }
             last = Some(tenant.spec.name);
             count += 1;
         }
@@ -143,7 +146,8 @@ impl InitialState {
     }
 
     fn tenant(&self, tenant: &Tenant) -> Bytes {
-        initial(watch_event::Object::Tenant(wire_tenant(tenant, self.state.facts_of(tenant.id), &self.names)))
+        let sleep = wire_sleep(&self.state, tenant);
+        initial(watch_event::Object::Tenant(wire_tenant(tenant, self.state.facts_of(tenant.id), sleep, &self.names)))
     }
 }
 

@@ -60,7 +60,8 @@ async fn run(handle: Handle, history: Arc<History>) {
         history.begin(subscription.state.revision(), Arc::clone(&names));
         info!(revision = %subscription.state.revision(), "watches follow the changes of the replica");
         let entries = routes::cluster_entries(&subscription.state);
-        let intake = Intake { handle: handle.clone(), history: Arc::clone(&history), names, entries };
+        let has_sleepers = has_sleepers(&subscription.state);
+        let intake = Intake { handle: handle.clone(), history: Arc::clone(&history), names, entries, has_sleepers };
         tokio::select! {
             () = intake.run(subscription) => warn!("the replica ended the subscription of watches; subscribing again"),
             () = stopping.cancelled() => break,
@@ -74,12 +75,18 @@ pub(crate) fn cluster_names(state: &State) -> ClusterNames {
     Arc::new(state.clusters().map(|cluster| (cluster.id, cluster.spec.name.clone())).collect())
 }
 
+fn has_sleepers(state: &State) -> bool {
+    state.clusters().map(|cluster| state.sleepers_in(cluster.id)).any(|sleepers| sleepers.awake.tenants + sleepers.asleep.tenants > 0)
+}
+
 /// Adds the entries of one subscription to the history.
 struct Intake {
     handle: Handle,
     history: Arc<History>,
     names: ClusterNames,
     entries: ClusterEntries,
+    /// Whether the last state that was read has a tenant that may sleep.
+    has_sleepers: bool,
 }
 
 impl Intake {
@@ -131,9 +138,15 @@ impl Intake {
         if applied.changes.iter().any(|change| matches!(change, Change::Class { .. })) {
             self.history.class_changed();
         }
-        // The status of clusters and classes contains counts, so the state is read. This state may be slightly newer than the entry.
-        let needs_state = applied.changes.iter().any(|change| matches!(change, Change::Cluster { .. } | Change::Class { .. }));
+        // The state has the counts of clusters and classes, and the sleep of tenants. This state may be slightly newer than the entry.
+        let needs_state = applied.changes.iter().any(|change| match change {
+            Change::Cluster { .. } | Change::Class { .. } => true,
+            // The first report of a tenant's sleep leaves the tenant's record as it is.
+            Change::Tenant { before, after, .. } => before.is_some() && (self.has_sleepers || before == after),
+            Change::Pool { .. } | Change::Policy { .. } => false,
+        });
         let state = if needs_state { self.handle.read(false).await.ok() } else { None };
+        self.has_sleepers = state.as_deref().map_or(self.has_sleepers, has_sleepers);
         let entry = Entry::new(applied.revision, Arc::clone(applied), Arc::clone(&self.names), state.as_deref());
         self.history.push(Arc::new(entry.with_cluster_entries(entries_before, Arc::clone(&self.entries))));
     }

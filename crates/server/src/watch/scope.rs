@@ -114,13 +114,13 @@ impl Scope {
         }
     }
 
-    /// Whether a tenant is in the scope.
+    /// Whether a tenant is in the scope. A spare enters scopes when a caller takes it.
     #[must_use]
     pub fn sees_tenant(&self, tenant: &Tenant, names: &HashMap<ClusterId, Name>) -> bool {
         let owner = self.owners.as_ref().is_none_or(|owners| owners.contains(&tenant.spec.owner));
         let cluster =
             self.cluster.as_ref().is_none_or(|wanted| places(tenant).iter().any(|place| names.get(&place.binding.cluster) == Some(wanted)));
-        owner && cluster
+        owner && cluster && !tenant.spec.is_spare()
     }
 
     /// Whether a cluster is in the scope.

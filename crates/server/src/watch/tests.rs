@@ -48,6 +48,8 @@ pub(super) fn tenant(number: u64) -> Arc<Tenant> {
         priority: 0,
         deletion_protection: false,
         deny_egress: false,
+        sleep_after: None,
+        spare: None,
         adoption: None,
         backup: None,
         deadline: None,

@@ -18,5 +18,6 @@ mod renting;
 mod planning;
 mod rollouts;
 mod secrets;
+mod sleeping;
 mod streaming;
 mod watching;
