@@ -9,6 +9,7 @@ use roadstead_api::v1;
 use roadstead_cli::failure::Failure;
 use roadstead_cli::input::{load, load_text};
 use roadstead_cli::output::{json, objects, yaml};
+use roadstead_documents::change::{Change, Difference};
 use roadstead_documents::document::Spec;
 use roadstead_documents::files::{BadInput, Known, check_references};
 use roadstead_documents::object::Object;
@@ -59,6 +60,13 @@ fn every_bad_document_is_refused_with_file_line_and_field() {
         ("broken YAML", "apiVersion: roadstead.dev/v1\nkind: [Pool\nmetadata: {}\n".into(), "metadata"),
         ("tabs for indentation", "apiVersion: roadstead.dev/v1\nkind: Pool\nspec:\n\tkind: home\n".into(), "?"),
         ("class without version", tenant("").replace("shop@1.0.0", "shop").into(), "spec.class"),
+        ("idle time that is no time", tenant("  sleep: {after: always}\n").into(), "spec.sleep.after"),
+        ("idle time of zero", tenant("  sleep: {after: 0s}\n").into(), "spec.sleep.after"),
+        ("idle time too short", tenant("  sleep: {after: 10ms}\n").into(), "spec.sleep.after"),
+        ("share of zero", document("Pool", "home", "  kind: home\n  sleepShare: 0\n").into(), "spec.sleepShare"),
+        ("too many spares", (class(&format!("cpu: 1, {good}")) + "  spares: 5000\n").into(), "spec.spares"),
+        ("text for spares", (class(&format!("cpu: 1, {good}")) + "  spares: many\n").into(), "spec.spares"),
+        ("spares for each zone", (class(&format!("cpu: 1, {good}")) + "  spares: {count: 2, per: zone}\n").into(), "spec.spares.per"),
         ("deadline that is no time", tenant("  deadline: tomorrow\n").into(), "spec.deadline"),
         ("operand for Exists", tenant("  constraints:\n    labels:\n    - {key: a, operator: Exists, values: [b]}\n").into(), "spec.constraints.labels[0].values"),
         ("affinity without tenant and owner", tenant("  constraints:\n    apart:\n    - {topologyKey: region}\n").into(), "spec.constraints.apart[0]"),
@@ -169,7 +177,7 @@ fn on_the_server(spec: &Spec, name: &str) -> Object {
     let name = name.to_owned();
     match spec {
         Spec::Policy(policy) => Object::Policy(v1::Policy { spec: Some(policy.into()), revision }),
-        Spec::Pool(pool) => Object::Pool(v1::Pool { name, spec: Some(pool.into()), revision }),
+        Spec::Pool(pool) => Object::Pool(v1::Pool { name, spec: Some(pool.into()), revision, status: None }),
         Spec::Store(store) => Object::Store(v1::BackupStore { name, spec: Some(store.into()), revision }),
         Spec::Window(window) => Object::Window(v1::MaintenanceWindow { name, spec: Some(window.into()), revision, opens_in: None }),
         Spec::Class(class) => Object::Class(Box::new(v1::Class { revision, tenants: 7, ..class.to_wire(&name) })),
@@ -213,6 +221,27 @@ fn apply_accepts_the_documents_that_get_prints() {
         transcript.push_str("---\n");
     }
     insta::assert_snapshot!(transcript);
+}
+
+#[test]
+fn spares_and_idle_times_are_written_in_their_shortest_form() {
+    let class = "  version: 1.0.0\n  requests: {cpu: 1, memory: 1Gi, pods: 1, largestPod: {cpu: 1, memory: 1Gi}}\n";
+    let tenant = "  owner: acme\n  class: shop@1.0.0\n";
+    for (kind, spec, field, given, expected) in [
+        ("Class", class, "spares", "20", "20"),
+        ("Class", class, "spares", "{count: 20}", "20"),
+        ("Class", class, "spares", "{count: 2, per: region}", r#"{"count":2,"per":"region"}"#),
+        ("Class", class, "spares", "0", "null"),
+        ("Tenant", tenant, "sleep", "{after: never}", r#"{"after":"never"}"#),
+        ("Tenant", tenant, "sleep", "{after: 900s}", r#"{"after":"15m"}"#),
+        ("Pool", "  kind: home\n", "sleepShare", "100", "null"),
+    ] {
+        let text = document(kind, "shop", &format!("{spec}  {field}: {given}\n"));
+        let loaded = load_text("in.yaml", Path::new("."), text.as_bytes()).unwrap_or_else(|bad| panic!("{bad}"));
+        let stored = on_the_server(&loaded[0].document.spec, "shop");
+        assert_eq!(serde_json::to_value(objects::document(&stored, false)).expect("JSON")["spec"][field].to_string(), expected);
+        assert_eq!(Change::between(&loaded[0].document, Some(stored)).difference(), Difference::Unchanged, "{given}");
+    }
 }
 
 #[test]

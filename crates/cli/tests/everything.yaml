@@ -9,6 +9,7 @@ spec:
   hostnames: [shop.acme.example]
   volumes: {data: 40Gi}
   priority: -5
+  sleep: {after: 15m}
   deletionProtection: true
   deadline: 2027-01-31T12:00:00Z
   constraints:
@@ -80,7 +81,7 @@ spec:
 apiVersion: roadstead.dev/v1
 kind: Pool
 metadata: {name: home}
-spec: {kind: burst, order: 3, price: 0.012, egressPrice: 0.09, policy: pack}
+spec: {kind: burst, order: 3, price: 0.012, egressPrice: 0.09, policy: pack, sleepShare: 20}
 ---
 apiVersion: roadstead.dev/v1
 kind: Policy

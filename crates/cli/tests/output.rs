@@ -99,7 +99,9 @@ fn objects() -> Vec<Object> {
                 policy: v1::pool_spec::Policy::Spread.into(),
                 egress_price_micros: None,
                 cloud: None,
+                sleep_share: None,
             }),
+            status: None,
             revision: revision(2),
         }),
     ]

@@ -7,6 +7,7 @@ mod planning;
 mod rollouts;
 mod renting;
 mod safeguards;
+mod sleeping;
 mod states;
 mod tenants;
 mod usage;

@@ -6,6 +6,7 @@ use roadstead_client::{Client, request_id, send};
 use roadstead_documents::change::{Change, model_uid};
 use roadstead_documents::object::Object;
 use roadstead_documents::plans::PlanPolicy;
+use roadstead_wire::sleep::FULL_SHARE;
 
 use super::ApplyOptions;
 use crate::failure::{Exit, Failure};
@@ -21,14 +22,23 @@ pub async fn put(client: &Client, change: &Change, mode: ApplyOptions) -> Result
         Request::PutPolicy(request) => Ok(send!(client, &what, fleet, put_policy, request).map(|_| String::new())?),
         Request::PutPool(request) => {
             let is_stated = has_goal_or_isolation(request.pool.as_ref());
-            if !has_goal_or_isolation(send!(client, &what, fleet, put_pool, request)?.pool.as_ref()) && is_stated {
+            let has_share = has_sleep_share(request.pool.as_ref());
+            let stored = send!(client, &what, fleet, put_pool, request)?.pool;
+            warn_if_ignored(&what, "sleepShare", has_share && !has_sleep_share(stored.as_ref()));
+            if !has_goal_or_isolation(stored.as_ref()) && is_stated {
                 print_note!("warning: {what}: this service ignores `isolation` and `waiting`; upgrade all replicas, and apply it again");
             }
             Ok(String::new())
         }
         Request::PutMaintenanceWindow(request) => Ok(send!(client, &what, fleet, put_maintenance_window, request).map(|_| String::new())?),
         Request::PutBackupStore(request) => Ok(send!(client, &what, backup, put_backup_store, request).map(|_| String::new())?),
-        Request::PutClass(request) => Ok(send!(client, &what, fleet, put_class, request).map(|_| String::new())?),
+        Request::PutClass(request) => {
+            let has_spares = |class: Option<&v1::Class>| class.is_some_and(|class| class.spares.is_some());
+            let is_stated = has_spares(request.class.as_ref());
+            let stored = send!(client, &what, fleet, put_class, request)?.class;
+            warn_if_ignored(&what, "spares", is_stated && !has_spares(stored.as_ref()));
+            Ok(String::new())
+        }
         Request::PutCluster(request) => {
             let answer = send!(client, &what, fleet, put_cluster, request)?;
             warn_of_misplaced(change, answer.misplaced_tenants);
@@ -95,6 +105,17 @@ pub(super) fn request(change: &Change, mode: ApplyOptions) -> Result<Request, Fa
     })
 }
 
+fn has_sleep_share(pool: Option<&v1::Pool>) -> bool {
+    pool.and_then(|pool| pool.spec.as_ref()?.sleep_share).is_some_and(|share| share != FULL_SHARE)
+}
+
+/// An older service drops the fields that it does not know.
+fn warn_if_ignored(what: &str, field: &str, is_ignored: bool) {
+    if is_ignored {
+        print_note!("warning: {what}: this service ignores `{field}`; upgrade all replicas first");
+    }
+}
+
 fn has_goal_or_isolation(pool: Option<&v1::Pool>) -> bool {
     pool.and_then(|pool| pool.spec.as_ref()?.cloud.as_ref()).is_some_and(|cloud| cloud.isolation != 0 || cloud.waiting.is_some())
 }
@@ -153,6 +174,9 @@ pub(super) fn warn_of_misplaced(change: &Change, misplaced: u64) {
 }
 
 fn place_in_answer(change: &Change, tenant: Option<v1::Tenant>) -> String {
+    let has_sleep = |tenant: &v1::Tenant| tenant.spec.as_ref().is_some_and(|spec| spec.sleep_after.is_some());
+    let is_stated = matches!(&change.desired, Object::Tenant(wanted) if has_sleep(wanted));
+    warn_if_ignored(&what(change), "sleep", is_stated && !tenant.as_ref().is_some_and(has_sleep));
     tenant.and_then(|tenant| tenant.status).map(|status| place_after(change, &status)).unwrap_or_default()
 }
 
@@ -162,7 +186,13 @@ pub(super) fn place_after(change: &Change, status: &v1::TenantStatus) -> String 
     if change.current.is_some() && status.binding.is_none() {
         return "pending: it is tried again with the new spec".to_owned();
     }
-    place_of(status)
+    if change.current.is_some() { place_of(status) } else { place_of_new(status) }
+}
+
+/// Like [`place_of`], and whether the new tenant took a spare.
+#[must_use]
+pub fn place_of_new(status: &v1::TenantStatus) -> String {
+    place_of(status) + if status.spare.is_some() { ": took a spare" } else { "" }
 }
 
 /// The cluster and shard of a tenant. For a tenant without a cluster, its phase and the reason.

@@ -11,6 +11,7 @@ pub mod details;
 pub mod status;
 pub mod old_copies;
 pub mod backups;
+pub mod sleep;
 pub mod bars;
 pub mod diff;
 pub mod explanation;

@@ -9,7 +9,7 @@ use roadstead_documents::object::Object;
 pub fn after(object: &Object) -> String {
     match object {
         Object::Tenant(tenant) => for_tenant(tenant),
-        Object::Cluster(cluster) => for_removals(cluster) + &for_network_policies(cluster),
+        Object::Cluster(cluster) => for_removals(cluster) + &for_sleepers(cluster) + &for_network_policies(cluster),
         Object::Policy(_) | Object::Pool(_) | Object::Window(_) | Object::Store(_) | Object::Class(_) => String::new(),
     }
 }
@@ -89,6 +89,16 @@ fn for_removals(cluster: &v1::Cluster) -> String {
         "\n{waiting} removals wait for an operator's approval: {first}{more}\n\nNext: check that these tenants should be removed, then \
          approve:\n  roadstead get tenants --cluster {name} --phase releasing\n  roadstead allow-removals {name} --count {waiting}\n"
     )
+}
+
+/// The next steps for a cluster in which too many tenants are awake; empty for other clusters.
+fn for_sleepers(cluster: &v1::Cluster) -> String {
+    if cluster.status.as_ref().is_none_or(|status| status.too_many_awake.is_empty()) {
+        return String::new();
+    }
+    "\nNext: too many tenants are awake. Compare the pool's `sleepShare` with the recommended share, and move sleepers away:\n  \
+     roadstead top pools\n  roadstead plan rebalance\n"
+        .to_owned()
 }
 
 /// The next steps for a cluster that does not enforce network policies. Empty if the cluster enforces them, or has not been checked.

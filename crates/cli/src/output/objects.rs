@@ -14,8 +14,8 @@ use roadstead_documents::window::WindowSpec;
 use serde::Serialize;
 
 use super::listing::json_list;
-use super::status;
 use super::table::{Cells, Table};
+use super::{sleep, status};
 use crate::failure::Failure;
 use crate::output::{Format, dash_or, json, yaml};
 
@@ -49,7 +49,8 @@ pub fn document(object: &Object, with_status: bool) -> AnyDocument {
         }
         Object::Pool(pool) => {
             let spec = pool.spec.clone().unwrap_or_default();
-            AnyDocument::Pool(Envelope::new(object.kind(), metadata(&pool.name, pool.revision.as_ref()), (&spec).into(), None))
+            let status = sleep::of_pool(pool).and_then(with_status);
+            AnyDocument::Pool(Envelope::new(object.kind(), metadata(&pool.name, pool.revision.as_ref()), (&spec).into(), status))
         }
         Object::Store(store) => {
             let spec = store.spec.clone().unwrap_or_default().into();
@@ -87,7 +88,7 @@ pub fn document(object: &Object, with_status: bool) -> AnyDocument {
 pub fn cells(object: &Object, wide: bool) -> Cells {
     match object {
         Object::Policy(policy) => policy_cells(policy),
-        Object::Pool(pool) => pool_cells(pool),
+        Object::Pool(pool) => pool_cells(pool, wide),
         Object::Store(store) => {
             let spec = store.spec.clone().unwrap_or_default();
             [&store.name, &spec.location, &spec.credentials, &spec.residency].map(|it| dash_or(it).to_owned()).into()
@@ -104,7 +105,9 @@ pub fn cells(object: &Object, wide: bool) -> Cells {
 pub fn headings(kind: Kind, wide: bool) -> Vec<&'static str> {
     let (narrow, more): (&[&str], &[&str]) = match kind {
         Kind::Policy => (&["NAME", "QUOTAS", "MAX PENDING", "SILENT AFTER"], &[]),
-        Kind::Pool => (&["NAME", "KIND", "ORDER", "PRICE", "POLICY"], &[]),
+        Kind::Pool => {
+            (&["NAME", "KIND", "ORDER", "PRICE", "POLICY", "SLEEP SHARE", "RECOMMENDED"], &["ASLEEP", "CPU SAVED", "MEMORY SAVED"])
+        }
         Kind::Store => (&["NAME", "LOCATION", "CREDENTIALS", "RESIDENCY"], &[]),
         Kind::Window => (&["NAME", "OPENS", "CLUSTERS", "CLASSES", "TENANTS", "TIMES"], &[]),
         Kind::Class => (&["NAME", "VERSION", "CPU", "MEMORY", "PODS", "VOLUMES", "TENANTS"], &["LARGEST POD", "RETAIN"]),
@@ -130,7 +133,7 @@ fn policy_cells(policy: &v1::Policy) -> Cells {
     ]
 }
 
-fn pool_cells(pool: &v1::Pool) -> Cells {
+fn pool_cells(pool: &v1::Pool, wide: bool) -> Cells {
     let spec: PoolSpec = (&pool.spec.clone().unwrap_or_default()).into();
     let kind = match spec.kind {
         PoolKind::Home => "home",
@@ -140,7 +143,8 @@ fn pool_cells(pool: &v1::Pool) -> Cells {
         PoolPolicy::Spread => "spread",
         PoolPolicy::Pack => "pack",
     };
-    vec![pool.name.clone(), kind.to_owned(), spec.order.to_string(), spec.price.to_string(), policy.to_owned()]
+    let cells = [pool.name.clone(), kind.to_owned(), spec.order.to_string(), spec.price.to_string(), policy.to_owned()];
+    cells.into_iter().chain(sleep::share_cells(pool)).chain(sleep::saved_cells(pool).into_iter().filter(|_| wide)).collect()
 }
 
 fn window_cells(window: &v1::MaintenanceWindow) -> Cells {

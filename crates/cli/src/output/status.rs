@@ -10,9 +10,9 @@ use roadstead_documents::resources::{Capacity, Requests, Resources};
 use roadstead_documents::tenant::timestamp_from_wire;
 use serde::Serialize;
 
-use super::dash_or;
 use super::details::ClusterDetails;
 use super::table::MISPLACED;
+use super::{dash_or, sleep};
 
 /// A revision as text: `incarnation.index`.
 #[must_use]
@@ -36,15 +36,19 @@ pub fn phase(phase: v1::Phase) -> &'static str {
 
 /// The phase of a tenant that its agent reported as running.
 pub const RUNNING: &str = "Running";
+/// Shown instead of the phase `Running` while a tenant sleeps.
+pub const ASLEEP: &str = "Asleep";
 /// Shown instead of the phase while a tenant that should be hibernated or archived has not stopped yet.
 pub const STOPPING: &str = "Stopping";
 
-/// The state of a tenant in tables. A tenant that should run shows its phase. Other tenants show `Stopping`, `Hibernated` or `Archived`
-/// instead of the phases `Running` and `Placed`, which do not show whether a tenant has stopped.
+/// The state of a tenant in tables. A tenant that should run shows its phase, or `Asleep`. Other tenants show `Stopping`, `Hibernated` or
+/// `Archived` instead of the phases `Running` and `Placed`, which do not show whether a tenant has stopped.
 #[must_use]
 pub fn shown_phase(tenant: &v1::Tenant) -> &'static str {
     let status = tenant.status.clone().unwrap_or_default();
+    let is_asleep = status.phase() == v1::Phase::Running && status.sleep.is_some_and(|sleep| sleep.asleep);
     let stopped = match tenant.spec.as_ref().map(v1::TenantSpec::desired).unwrap_or_default() {
+        v1::Desired::Unspecified | v1::Desired::Running if is_asleep => return ASLEEP,
         v1::Desired::Unspecified | v1::Desired::Running => return phase(status.phase()),
         v1::Desired::Hibernated => "Hibernated",
         v1::Desired::Archived => "Archived",
@@ -61,15 +65,15 @@ pub fn shown_phase(tenant: &v1::Tenant) -> &'static str {
     }
 }
 
-/// Whether a tenant has reached its desired state: it runs without trouble, or is hibernated or archived as requested. In a silent
-/// cluster, and until all clusters have reported after a restore, this is unknown.
+/// Whether a tenant has reached its desired state: it runs or sleeps without trouble, or is hibernated or archived as requested. In a
+/// silent cluster, and until all clusters have reported after a restore, this is unknown.
 #[must_use]
 pub fn has_desired_state(tenant: &v1::Tenant) -> bool {
     let Some(status) = tenant.status.as_ref().filter(|status| !status.cluster_silent && !status.restoring) else { return false };
     let is_well = status.trouble.as_ref().is_none_or(|trouble| trouble.kind() == v1::trouble::Kind::Warning);
     let move_stage = status.r#move.as_ref().map(v1::TenantMove::stage);
     match shown_phase(tenant) {
-        RUNNING => is_well,
+        RUNNING | ASLEEP => is_well,
         // In these stages of a move, the phase is `Placed` although processes may still run.
         _ if matches!(move_stage, Some(v1::MigrationStage::Quiesce | v1::MigrationStage::Activate)) => false,
         stage => ["Hibernated", "Archived"].contains(&stage),
@@ -111,7 +115,8 @@ pub fn namespace(tenant: &v1::Tenant) -> Option<String> {
         return Some(spec.namespace.clone());
     }
     let id = u64::from_str_radix(&tenant.uid, 16).ok()?;
-    Some(namespace_of(&Name::new(&tenant.name).ok()?, TenantId(id)))
+    let name = tenant.status.as_ref()?.spare.as_ref().map_or(&tenant.name, |spare| &spare.first_name);
+    Some(namespace_of(&Name::new(name).ok()?, TenantId(id)))
 }
 
 /// The PHASE column: state, `Misplaced`, kind of trouble and `ClusterSilent`, separated by commas. Documents have a field for each.
@@ -185,6 +190,10 @@ struct TenantStatus {
     deferred: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     backup: Option<serde_json::Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sleep: Option<serde_json::Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    spare: Option<serde_json::Value>,
 }
 
 /// What keeps a tenant from its desired state.
@@ -216,6 +225,8 @@ pub fn tenant(tenant: &v1::Tenant) -> Option<serde_json::Value> {
         purge: status.purge,
         deferred: status.deferred.clone(),
         backup: status.backup.as_ref().map(super::backups::status),
+        sleep: status.sleep.as_ref().map(sleep::of_tenant),
+        spare: status.spare.as_ref().map(|spare| serde_json::json!({ "firstName": spare.first_name, "taken": spare.taken })),
         cluster_silent: status.cluster_silent,
         requests: status.requests.as_ref().map(Into::into),
         retained_until: status.retained_until.as_ref().map(timestamp_from_wire),
@@ -268,6 +279,10 @@ struct ClusterStatus {
     growth: Option<GrowthRoom>,
     #[serde(skip_serializing_if = "Option::is_none")]
     details: Option<ClusterDetails>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sleep: Option<serde_json::Value>,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    too_many_awake: String,
 }
 
 /// Resources and nodes that autoscaled node groups may still add.
@@ -336,6 +351,8 @@ pub fn cluster(status: &v1::ClusterStatus) -> serde_json::Value {
             nodes: growth.nodes.iter().map(|node| node.count).sum(),
         }),
         details: status.details.as_ref().map(ClusterDetails::of),
+        sleep: status.sleep.as_ref().map(sleep::savings),
+        too_many_awake: status.too_many_awake.clone(),
         removals: status.removals.as_ref().map(|removals| WaitingRemovals {
             waiting: removals.waiting,
             first: removals.first.clone(),
@@ -401,7 +418,11 @@ pub fn versions_and_nodes(status: &v1::ClusterStatus) -> [String; 3] {
 /// `status` of a class's document.
 #[must_use]
 pub fn class(class: &v1::Class) -> serde_json::Value {
-    serde_json::json!({ "tenants": class.tenants, "digest": class.digest })
+    let mut status = serde_json::json!({ "tenants": class.tenants, "digest": class.digest });
+    if !class.stocks.is_empty() {
+        status["spares"] = sleep::stocks(class);
+    }
+    status
 }
 
 fn value<T: Serialize>(status: &T) -> serde_json::Value {

@@ -102,6 +102,7 @@ fn state_paint(cell: &str) -> Option<Paint> {
     match cell {
         "Running" | "Active" | "valid" | "yes" => Some(Paint::Green),
         "Pending" | "Placed" | "Releasing" | "Cordoned" | "Draining" | "Retained" | "Purging" => Some(Paint::Yellow),
+        "Asleep" => Some(Paint::Dim),
         "Silent" | "Overfull" | "Fenced" | "expired" => Some(Paint::Red),
         _ if cell.split(',').skip(1).any(|word| [MISPLACED, "ClusterSilent", "Silent", "Overfull", "NoCapacity"].contains(&word)) => {
             Some(Paint::Red)

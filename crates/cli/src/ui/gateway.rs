@@ -13,8 +13,11 @@ use crate::failure::{Exit, Failure};
 /// The methods that the page calls, by service. A session cannot reach any other method, such as those for classes, tokens and members.
 const METHODS: [(&str, &[&str]); 7] = [
     ("AdminService", &["GetStatus"]),
-    ("FleetService", &["ListClusters", "GetCluster", "CordonCluster", "UncordonCluster", "AllowRemovals", "ListClasses"]),
-    ("PlacementService", &["ListTenants", "ExplainTenant", "ListTenantEvents", "UpdateTenant", "ReleaseTenant", "UndeleteTenant"]),
+    ("FleetService", &["ListClusters", "GetCluster", "CordonCluster", "UncordonCluster", "AllowRemovals", "ListClasses", "ListPools"]),
+    (
+        "PlacementService",
+        &["ListTenants", "ExplainTenant", "ListTenantEvents", "UpdateTenant", "ReleaseTenant", "UndeleteTenant", "ControlSleep"],
+    ),
     ("MigrationService", &["ListMigrations", "GetMigration", "MoveTenant", "ControlMigration", "GetDrain", "DrainCluster"]),
     ("PlanService", &["ListPlans", "GetPlan", "CreatePlan", "ControlPlan", "GetHeadroom"]),
     ("RolloutService", &["ListRollouts", "GetRollout", "StartRollout", "ControlRollout", "UndoRollout"]),

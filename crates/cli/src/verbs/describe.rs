@@ -59,6 +59,7 @@ impl Describe {
         let get = async |format| Query::of(format, &self.management).print(client, &[std::slice::from_ref(target)]).await;
         out(&match target.kind {
             Readable::Document(kind) => return describe_document(client, kind, target.required_name()?).await,
+            Readable::Spare => return describe_document(client, Kind::Tenant, target.required_name()?).await,
             Readable::Migration => moves::read::described(client, target.required_name()?).await?,
             Readable::Drain => moves::drains::described(client, target.required_name()?).await?,
             Readable::Plan => plans::show(&client.plan(target.required_name()?).await?),

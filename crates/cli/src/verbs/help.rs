@@ -14,6 +14,7 @@ pub const GROUPS: [(&str, &[&str]); 8] = [
             "delete",
             "undelete",
             "hibernate",
+            "sleep",
             "wake",
             "secret",
             "backup",

@@ -9,6 +9,7 @@ use roadstead_documents::object::Object;
 
 use super::kinds::connect_for_tenants;
 use super::settling::{outlast_starts, until_settled};
+use super::sleep;
 use super::waiting::WaitFlags;
 use crate::apply::MAX_ATTEMPTS;
 use crate::apply::compare::check_not_deleted;
@@ -26,9 +27,9 @@ use crate::output::{out, print_note, status};
   roadstead hibernate acme --archive     # marks it as stopped for long
   roadstead get tenants --phase hibernated
 
-A stopped tenant keeps its place and its volumes, and still counts against all limits. Archived has the
-same effect as Hibernated. If you keep tenants in files, set `spec.desired` there, too. Otherwise the
-next `apply` starts them again. --wait returns when they are stopped.")]
+A stopped tenant keeps its place and its volumes, and counts against limits by its pool's `sleepShare`.
+Archived has the same effect as Hibernated. If you keep tenants in files, set `spec.desired` there, too.
+Otherwise the next `apply` starts them again. --wait returns when they are stopped.")]
 pub struct Hibernate {
     /// Tenants: NAME..., tenant NAME... or tenant/NAME...
     #[arg(required = true, value_name = "NAME")]
@@ -56,7 +57,11 @@ impl Hibernate {
 
 /// Arguments of `roadstead wake`.
 #[derive(Debug, Args)]
-#[command(after_help = "Examples:\n  roadstead wake acme\n  roadstead wake tenant acme globex --wait   # returns when they run")]
+#[command(after_help = "Examples:
+  roadstead wake acme
+  roadstead wake tenant acme globex --wait   # returns when they run
+
+For a tenant that may sleep, this command counts as a request: the tenant sleeps again after its idle time.")]
 pub struct Wake {
     /// Tenants: NAME..., tenant NAME... or tenant/NAME...
     #[arg(required = true, value_name = "NAME")]
@@ -66,7 +71,7 @@ pub struct Wake {
 }
 
 impl Wake {
-    /// Starts stopped tenants.
+    /// Starts stopped and sleeping tenants.
     ///
     /// # Errors
     /// Some tenants cannot be changed. The message lists the reasons.
@@ -75,7 +80,7 @@ impl Wake {
     }
 }
 
-/// Flags that `hibernate` and `wake` have in common. Both commands set `spec.desired`.
+/// Flags that `hibernate` and `wake` have in common. Both commands set `spec.desired`, except for a tenant that only sleeps.
 #[derive(Debug, Args)]
 struct DesiredChange {
     /// Check whether the command would succeed, but change nothing.
@@ -89,6 +94,14 @@ struct DesiredChange {
     connection: Connection,
 }
 
+/// What a command has done with one tenant.
+#[derive(Clone, Copy, PartialEq)]
+enum Effect {
+    Unchanged,
+    Set,
+    OrderedToWake,
+}
+
 fn is_stopped(desired: v1::Desired) -> bool {
     matches!(desired, v1::Desired::Hibernated | v1::Desired::Archived)
 }
@@ -98,11 +111,17 @@ impl DesiredChange {
         let (client, names) = connect_for_tenants(&self.connection, names).await?;
         let waiting = self.waiting.begin(&self.connection).filter(|_| !self.dry_run);
         let (mut answered, mut changed, mut all) = (Vec::new(), BTreeSet::new(), BatchResult::default());
-        let mut done = Ok(());
+        let (mut ordered, mut done) = (Vec::new(), Ok(()));
         for name in names {
             let answer = self.change_one(&client, &name, desired, i_know).await;
-            done = all.add(answer.map(|(tenant, is_changed)| {
-                let word = if is_changed { format!("set to {}", word(desired)) } else { "unchanged".to_owned() };
+            done = all.add(answer.map(|(tenant, effect)| {
+                let word = match effect {
+                    Effect::Unchanged => "unchanged".to_owned(),
+                    Effect::Set => format!("set to {}", word(desired)),
+                    Effect::OrderedToWake => "ordered to wake".to_owned(),
+                };
+                let is_changed = effect != Effect::Unchanged;
+                ordered.extend((effect == Effect::OrderedToWake).then(|| name.clone()));
                 self.output.text(&format!("tenant/{name} {word}{}\n", if self.dry_run { " (dry run)" } else { "" }));
                 let trouble = tenant.status.as_ref().and_then(|status| status.trouble.as_ref());
                 if let Some(trouble) = trouble.filter(|_| is_changed && is_stopped(desired)) {
@@ -119,6 +138,7 @@ impl DesiredChange {
         let mut done = done.and_then(|()| all.finish());
         if let Some(waiting) = waiting {
             let names: Vec<String> = answered.iter().map(|tenant| tenant.name.clone()).collect();
+            done = done.and(sleep::until_answered(&client, &ordered, waiting).await);
             outlast_starts(&client, &answered, &changed, waiting).await;
             // The phase alone does not show that a tenant is awake: it stays `Running` if the tenant is woken before its agent has stopped
             // it. So also wait until the tenant's objects are up to date.
@@ -143,14 +163,19 @@ impl DesiredChange {
         done
     }
 
-    /// The tenant after the change, and whether anything changed.
-    async fn change_one(&self, client: &Client, name: &str, desired: v1::Desired, i_know: bool) -> Result<(v1::Tenant, bool), Failure> {
+    /// The tenant after the change, and what was done.
+    async fn change_one(&self, client: &Client, name: &str, desired: v1::Desired, i_know: bool) -> Result<(v1::Tenant, Effect), Failure> {
         let mut attempts = 1;
         loop {
             let tenant = client.tenant(name, false).await?;
             check_not_deleted(&tenant)?;
             if tenant.spec.as_ref().is_some_and(|spec| word(spec.desired()) == word(desired)) {
-                return Ok((tenant, false));
+                // A tenant that seems awake gets the order too, because its agent reports its sleep some seconds late.
+                if is_stopped(desired) || tenant.status.as_ref().is_none_or(|status| status.sleep.is_none()) {
+                    return Ok((tenant, Effect::Unchanged));
+                }
+                sleep::order(client, name, v1::SleepOrder::Wake, self.dry_run).await?;
+                return Ok((client.tenant(name, false).await?, Effect::OrderedToWake));
             }
             let request = v1::UpdateTenantRequest {
                 request_id: request_id(),
@@ -164,7 +189,7 @@ impl DesiredChange {
             };
             match send!(client, &format!("change tenant/{name}"), placement, update_tenant, request).map_err(Failure::from) {
                 Err(failure) if failure.exit == Exit::Conflict && attempts < MAX_ATTEMPTS => attempts += 1,
-                answer => return Ok((answer?.tenant.unwrap_or_default(), true)),
+                answer => return Ok((answer?.tenant.unwrap_or_default(), Effect::Set)),
             }
         }
     }

@@ -25,6 +25,7 @@ pub enum Readable {
     Route,
     Secret,
     Backup,
+    Spare,
     Candidate,
     Headroom,
     Forecast,
@@ -32,7 +33,7 @@ pub enum Readable {
 }
 
 /// Every kind with its words: plural, singular, and further spellings.
-const KINDS: [(Readable, &str, &str, &[&str]); 19] = [
+const KINDS: [(Readable, &str, &str, &[&str]); 20] = [
     (Readable::Document(Kind::Policy), "policy", "policy", &["policies"]),
     (Readable::Document(Kind::Pool), "pools", "pool", &[]),
     (Readable::Document(Kind::Store), "stores", "store", &["backupstore", "backupstores"]),
@@ -48,6 +49,7 @@ const KINDS: [(Readable, &str, &str, &[&str]); 19] = [
     (Readable::Route, "routes", "route", &[]),
     (Readable::Secret, "secrets", "secret", &[]),
     (Readable::Backup, "backups", "backup", &[]),
+    (Readable::Spare, "spares", "spare", &[]),
     (Readable::Candidate, "candidates", "candidate", &[]),
     (Readable::Headroom, "headroom", "headroom", &[]),
     (Readable::Forecast, "forecast", "forecast", &["forecasts"]),

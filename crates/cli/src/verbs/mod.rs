@@ -21,7 +21,9 @@ mod warnings;
 pub mod wait;
 pub mod delete;
 pub mod clusters;
+pub mod sleep;
 pub mod hibernate;
+pub mod spares;
 pub mod secret;
 pub mod backup;
 pub mod moves;
@@ -106,7 +108,9 @@ enum Verb {
     Undelete(delete::Undelete),
     /// Stop tenants. They keep their place and their volumes.
     Hibernate(hibernate::Hibernate),
-    /// Start hibernated tenants.
+    /// Stop idle tenants until their next request.
+    Sleep(sleep::Sleep),
+    /// Start hibernated or sleeping tenants.
     Wake(hibernate::Wake),
     /// Give tenants secrets of their own.
     #[command(
@@ -260,6 +264,7 @@ impl Verb {
             Self::Delete(verb) => verb.run().await,
             Self::Undelete(verb) => verb.run().await,
             Self::Hibernate(verb) => verb.run().await,
+            Self::Sleep(verb) => verb.run().await,
             Self::Wake(verb) => verb.run().await,
             Self::Backup(verb) => verb.run().await,
             Self::Restore(verb) => verb.run().await,

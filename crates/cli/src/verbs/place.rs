@@ -11,10 +11,10 @@ use serde_json::{Map, Value};
 
 use super::apply::versions_of;
 use super::kinds::one_of_kind;
-use super::settling::until_settled_as_is;
+use super::settling::{last_lines, read_tenants, until_running, until_settled_as_is};
 use super::waiting::WaitFlags;
 use crate::apply::compare::check_not_deleted;
-use crate::apply::put::place_of;
+use crate::apply::put::place_of_new;
 use crate::connection::Connection;
 use crate::failure::{Exit, Failure};
 use crate::lookup;
@@ -28,7 +28,8 @@ use crate::output::{indented, out, print_note};
       --region eu-central --set web=6 --set theme=dark --wait
   roadstead place kiosk --owner acme-gmbh --class shop-small@1.0.0 --dry-run
 
-The classes are in examples/. A dry run prints where the tenant would be placed. --wait returns when it runs.")]
+The classes are in examples/. A dry run prints where the tenant would be placed. --wait returns when it runs.
+If the class has a spare that meets the constraints, the tenant takes it, and runs at once.")]
 #[command(override_usage = "roadstead place [OPTIONS] --owner <OWNER> --class <CLASS> [tenant] <NAME>")]
 pub struct Place {
     /// Name, a DNS label: NAME, tenant NAME or tenant/NAME.
@@ -43,6 +44,9 @@ pub struct Place {
     /// Value for the class's template, as JSON or plain text; repeatable.
     #[arg(long = "set", value_name = "KEY=VALUE")]
     values: Vec<String>,
+    /// Hostname of the tenant; repeatable.
+    #[arg(long = "hostname")]
+    hostnames: Vec<String>,
     /// Allow this region; repeatable.
     #[arg(long = "region")]
     regions: Vec<String>,
@@ -97,17 +101,24 @@ impl Place {
         };
         let status = answer.tenant.and_then(|tenant| tenant.status).unwrap_or_default();
         let dry = if self.dry_run { " (dry run)" } else { "" };
-        out(&format!("tenant/{name} {}{dry}\n", place_of(&status)));
-        if status.binding.is_some() {
+        out(&format!("tenant/{name} {}{dry}\n", place_of_new(&status)));
+        if status.binding.is_some() && status.spare.is_none() {
             out(&indented(&status.reason));
         }
         if status.phase() == v1::Phase::Pending && !self.dry_run {
             print_note!("next: `roadstead explain {name}` shows why it waits");
         }
-        if let Some(waiting) = waiting {
-            until_settled_as_is(&client, &[name], &Default::default(), waiting).await?;
+        let names = [name];
+        match waiting {
+            // A spare has shown already that it keeps running.
+            Some(waiting) if status.spare.is_some() => {
+                until_running(&client, &names, waiting).await?;
+                out(&last_lines(&names, &read_tenants(&client, &names.iter().cloned().collect()).await?));
+                Ok(())
+            }
+            Some(waiting) => until_settled_as_is(&client, &names, &Default::default(), waiting).await,
+            None => Ok(()),
         }
-        Ok(())
     }
 
     /// Refuses an unknown cluster or pool, because the tenant would be pending forever. Skips this check if the certificate may not read
@@ -163,6 +174,7 @@ impl Place {
             class: self.class.name.clone(),
             version: self.class.version.clone(),
             values_json: if values.is_empty() { String::new() } else { Value::Object(values).to_string() },
+            hostnames: self.hostnames.clone(),
             priority: self.priority,
             constraints: Some((&constraints).into()),
             ..v1::TenantSpec::default()

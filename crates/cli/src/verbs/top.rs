@@ -4,11 +4,16 @@ use clap::Args;
 
 use crate::connection::Connection;
 use crate::failure::Failure;
-use crate::output::{colour, out, top};
+use crate::output::{colour, out, sleep, top};
 
 /// Arguments of `roadstead top`.
 #[derive(Debug, Args)]
-#[command(after_help = "Examples:\n  roadstead top\n  roadstead top pools")]
+#[command(after_help = "Examples:
+  roadstead top
+  roadstead top pools
+
+If tenants may sleep, a second table follows. IDLE is what sleeping and hibernated tenants request. SAVED is
+the part of it that other tenants may use, by the pool's `sleepShare`.")]
 pub struct Top {
     /// clusters or pools.
     #[arg(default_value = "clusters", value_parser = ["clusters", "pools"])]
@@ -25,7 +30,11 @@ impl Top {
     pub async fn run(self) -> Result<(), Failure> {
         let client = self.connection.connect()?;
         let clusters = client.clusters(false).await?;
-        out(&if self.what == "pools" { top::pools(&clusters, colour()) } else { top::clusters(&clusters, colour()) });
+        out(&if self.what == "pools" {
+            top::pools(&clusters, colour()) + &sleep::pools(&client.pools(false).await?, colour())
+        } else {
+            top::clusters(&clusters, colour()) + &sleep::clusters(&clusters, colour())
+        });
         Ok(())
     }
 }

@@ -76,6 +76,7 @@ fn conditions(kind: Readable) -> &'static [Condition] {
         Readable::Drain | Readable::Plan | Readable::Rollout => &[Condition::Done],
         Readable::Document(_)
         | Readable::Backup
+        | Readable::Spare
         | Readable::Route
         | Readable::Secret
         | Readable::Candidate

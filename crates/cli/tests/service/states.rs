@@ -5,7 +5,7 @@ use roadstead_server::metrics::Metrics;
 
 use super::*;
 
-async fn assert_metric(service: &Service, line: &str) {
+pub(super) async fn assert_metric(service: &Service, line: &str) {
     let metrics = Metrics::default();
     metrics.scrape(&service.running[0].handle().read(true).await.expect("a state"), 0);
     assert!(metrics.encode().lines().any(|found| found == line), "no {line}:\n{}", metrics.encode());

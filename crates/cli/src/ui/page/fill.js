@@ -58,6 +58,13 @@ export function fillByResource(clusters) {
   return h("dl.fill", LIMITS.map(row));
 }
 
+/**
+ * The CPU and memory of some tenants, as in `12 cores, 48 GiB`.
+ * @param {T.Resources | undefined} resources
+ */
+export const cpuAndMemory = (resources) =>
+  `${amount("cpu", resources?.cpuMillicores ?? 0)}, ${amount("memory", resources?.memoryBytes ?? 0)}`;
+
 /** @type {Map<string, Promise<T.GetFillHistoryResponse>>} */
 const recent = new Map();
 

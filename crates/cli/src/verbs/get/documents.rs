@@ -46,7 +46,7 @@ impl Query {
             Kind::Class => self.classes(client, None).await?,
             Kind::Cluster => client.clusters(self.stale).await?.into_iter().map(|cluster| Object::Cluster(Box::new(cluster))).collect(),
             Kind::Tenant => {
-                // The service can filter only by phase. The states `Stopping`, `Hibernated` and `Archived` are computed here.
+                // The service can filter only by phase. The states `Asleep`, `Stopping`, `Hibernated` and `Archived` are computed here.
                 let (filter, limit) = (self.filters.expression(), self.filters.limit.unwrap_or(usize::MAX));
                 let tenants = match &self.filters.phase {
                     None => client.tenants(&filter, self.stale, limit).await?,

@@ -7,7 +7,8 @@ use crate::failure::Failure;
 use crate::verbs::kinds::{Readable, Target};
 
 /// Values of the PHASE column.
-const PHASES: [&str; 9] = ["pending", "placed", "running", "stopping", "hibernated", "archived", "releasing", "retained", "purging"];
+const PHASES: [&str; 10] =
+    ["pending", "placed", "running", "asleep", "stopping", "hibernated", "archived", "releasing", "retained", "purging"];
 
 #[derive(Debug, Default, Args)]
 pub(super) struct Filters {
@@ -98,6 +99,7 @@ impl Filters {
         match phase.as_deref() {
             None | Some("STOPPING") => {}
             Some("HIBERNATED" | "ARCHIVED") => terms.push("phase = PLACED".to_owned()),
+            Some("ASLEEP") => terms.push("asleep = true".to_owned()),
             Some(phase) => terms.push(format!("phase = {phase}")),
         }
         terms.extend(self.misplaced.then(|| "misplaced = true".to_owned()));

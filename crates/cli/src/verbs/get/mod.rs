@@ -13,7 +13,7 @@ use roadstead_client::Client;
 
 use self::filters::Filters;
 use super::kinds::{Readable, Target, Word, targets};
-use super::{backup, capacity, moves, plans, rollout, routes, secret};
+use super::{backup, capacity, moves, plans, rollout, routes, secret, spares};
 use crate::connection::{Connection, Management};
 use crate::failure::{BatchResult, Failure};
 use crate::output::flags::Output;
@@ -26,6 +26,8 @@ use crate::output::{Format, out};
   roadstead get clusters
   roadstead get tenants --owner acme-gmbh --phase pending
   roadstead get tenants --phase hibernated
+  roadstead get tenants --phase asleep
+  roadstead get spares                            # ready for new tenants
   roadstead get tenants --in-trouble -o wide      # with the causes
   roadstead get tenant acme -o yaml > acme.yaml   # `apply -f` accepts it
   roadstead get class/shop@3.2.0 policy/default -o yaml
@@ -49,7 +51,7 @@ Candidates are clusters that have not joined and that other cluster managers lis
 ClusterProfiles (multicluster.x-k8s.io).")]
 pub struct Get {
     /// Kind and names, or KIND/NAME. Kinds: tenants, clusters, pools, classes, windows, policy, migrations, drains, plans, rollouts, orders,
-    /// routes, stores, secrets and backups (of one tenant), candidates, headroom, forecast, spend.
+    /// routes, stores, secrets and backups (of one tenant), spares, candidates, headroom, forecast, spend.
     #[arg(required = true, value_name = "KIND [NAME]", value_parser = Word::Readable, hide_possible_values = true)]
     what: Vec<String>,
     #[command(flatten)]
@@ -152,6 +154,7 @@ impl Query {
             Readable::Route => routes::list(client, &names, &self.filters.expression(), stale, style).await,
             Readable::Secret => secret::list(client, &names, stale, style).await,
             Readable::Backup => backup::list(client, &names, style).await,
+            Readable::Spare => spares::list(client, &names, stale, style).await,
             Readable::Candidate => self.candidates(client, &names).await,
             Readable::Headroom => plans::headroom::list(client, &names, stale, style).await,
             kind @ (Readable::Forecast | Readable::Spend) if !names.is_empty() => {

@@ -1,10 +1,10 @@
 // Whether the fleet has enough room: headroom after a failure, expected arrivals, and what rented clusters cost.
 
 /** @import * as T from "../types.js" */
-import { plans, spill } from "../api.js";
+import { fleet, plans, spill } from "../api.js";
 import { timeChart } from "../chart.js";
 import { h } from "../dom.js";
-import { LIMITS } from "../fill.js";
+import { cpuAndMemory, LIMITS } from "../fill.js";
 import { count, HOUR_MS, label, money, NONE, number, sum } from "../format.js";
 import { badge, card, empty, heading, link, meter, notice, problem, time } from "../parts.js";
 import { choiceFilter, pagedTable, table } from "../table.js";
@@ -20,11 +20,12 @@ const TONES = { ORDER_STAGE_ORDERED: "busy", ORDER_STAGE_READY: "good", ORDER_ST
 
 /** @type {T.View} */
 export async function capacityView({ query }) {
-  const [room, forecast, spend, orders] = await Promise.all([
+  const [room, forecast, spend, orders, sleep] = await Promise.all([
     plans.GetHeadroom({ survive: FAILURES[query.get("lost") ?? ""] }).then(headroom),
     spill.GetForecast({ hours: FORECAST_HOURS }).then(arrivals, problem),
     spill.GetSpend({}).then(spendTable, problem),
     spill.ListOrders({}).then(orderCard, problem),
+    fleet.ListPools({}).then(sleepCard, problem),
   ]);
   const failure = choiceFilter("lost", "Failure", [
     ["", "The policy's failure"],
@@ -35,9 +36,31 @@ export async function capacityView({ query }) {
     heading("Capacity", { text: "What rented clusters cost, which tenants are expected, and the room that is left after a failure." }),
     card("Spend", spend),
     orders,
+    sleep,
     card("Expected arrivals", forecast),
     card("Headroom", room, failure),
   ];
+}
+
+/** @param {T.ListPoolsResponse} answer */
+function sleepCard({ pools }) {
+  const shown = pools.filter(({ spec, status }) => status?.sleep?.maySleep || spec?.sleepShare);
+  const share = (/** @type {number | undefined} */ value) => (value === undefined ? NONE : `${value}%`);
+  const list = table(
+    [
+      { title: "Pool", cell: ({ name }) => name },
+      { title: "May sleep", look: "number", cell: ({ status }) => number(status?.sleep?.maySleep ?? 0) },
+      { title: "Asleep", look: "number", cell: ({ status }) => number(status?.sleep?.asleep ?? 0) },
+      { title: "Idle", look: "number", cell: ({ status }) => cpuAndMemory(status?.sleep?.idle) },
+      { title: "Saved", look: "number", cell: ({ status }) => cpuAndMemory(status?.sleep?.saved) },
+      { title: "Peak awake", look: "number", cell: ({ status }) => share(status?.peakAwakePermille && status.peakAwakePermille / 10) },
+      { title: "Share", look: "number", cell: ({ spec }) => share(spec?.sleepShare ?? 100) },
+      { title: "Recommended", look: "number", cell: ({ status }) => share(status?.recommendedSleepShare) },
+    ],
+    shown,
+    ({ name }) => name,
+  );
+  return shown.length > 0 && card("Sleep", list);
 }
 
 /** @param {T.GetHeadroomResponse} answer */

@@ -4,7 +4,7 @@
 import { fleet, migrations, present } from "../api.js";
 import { ask, input, perform } from "../dialog.js";
 import { h } from "../dom.js";
-import { chosenHours, fillByResource, fillOf, fullAt, histories, peakChart, periodFilter } from "../fill.js";
+import { chosenHours, cpuAndMemory, fillByResource, fillOf, fullAt, histories, peakChart, periodFilter } from "../fill.js";
 import { count, duration, NONE, number, percent } from "../format.js";
 import { action, card, facts, heading, link, notice, problem, progress, tiles, time } from "../parts.js";
 import { address } from "../route.js";
@@ -81,6 +81,8 @@ function details(spec, status) {
     ],
     ["Taints", codes(spec.taints.map(({ key, value }) => (value ? `${key}=${value}` : key)))],
     ["Dedicated to", spec.dedicatedTo.join(", ")],
+    ["Asleep", !!status.sleep?.maySleep && `${number(status.sleep.asleep)} of ${count(status.sleep.maySleep, "tenant")} that may sleep`],
+    ["Saved by sleep", !!status.sleep?.saved?.cpuMillicores && cpuAndMemory(status.sleep.saved)],
     ["High-water mark", count(spec.highWater, "tenant")],
     ["Shards", `${number(status.shards)} open, of up to ${count(spec.shardCap, "tenant")}`],
     ["Entry", codes(status.entry?.addresses ?? [])],

@@ -5,7 +5,7 @@
 import { allClusters } from "../api.js";
 import { h } from "../dom.js";
 import { fullAt, histories, LIMITS, usage } from "../fill.js";
-import { count, label, number } from "../format.js";
+import { capitalised, count, label, number } from "../format.js";
 import { badge, empty, heading, link, meter } from "../parts.js";
 import { choiceFilter, pagedTable, searchFilter } from "../table.js";
 import { newPlanAction } from "./plans.js";
@@ -88,7 +88,7 @@ export function concerns({ spec, status }) {
   /** @type {[boolean, T.Tone, string][]} */
   const all = [
     [status.silent, "bad", "The agent does not report. Tenants stay where they are; check the agent's pods."],
-    [status.overfull, "bad", "A hard limit is exceeded. Add nodes, or move tenants away."],
+    [status.overfull, "bad", `${capitalised(status.tooManyAwake || "a hard limit is exceeded")}. Add nodes, or move tenants away.`],
     [status.fenced, "warn", "The service waits for the agent's first report after a restore."],
     [
       status.noCapacity && !status.silent,

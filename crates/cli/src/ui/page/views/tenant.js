@@ -10,7 +10,7 @@ import { action, card, facts, heading, link, notice, problem, time } from "../pa
 import { address } from "../route.js";
 import { table } from "../table.js";
 import { migrationCard, moveTenant } from "./migrations.js";
-import { clusterOf, isHibernated, tenantBadges, toneOfTrouble } from "./tenants.js";
+import { clusterOf, isAsleep, isHibernated, tenantBadges, toneOfTrouble } from "./tenants.js";
 
 /** A full cluster has this value in the score term `share`. */
 const FULL_SHARE = 62_500;
@@ -116,6 +116,8 @@ function details({ spec, status, createTime }) {
     ["Protected", spec?.deletionProtection && "cannot be deleted"],
     ["Values", !!spec?.valuesJson && spec.valuesJson !== "{}" && h("code", spec.valuesJson)],
     ["Created", time(createTime)],
+    [status?.sleep?.asleep ? "Fell asleep" : "Became awake", status?.sleep && time(status.sleep.since)],
+    ["Began as", status?.spare?.taken && status.spare.firstName],
     ["Newest backup", !!status?.backup && time(status.backup.newest?.time)],
     ["Old copies", !!status?.oldCopies.length && status.oldCopies.map(oldCopy)],
     ["Volumes deleted", !!status?.retainedUntil && time(status.retainedUntil)],
@@ -154,11 +156,21 @@ function actions(tenant, isMoving) {
   }
   return [
     !spec?.deletionProtection && action("Delete…", () => remove(name), "danger"),
+    status?.sleep && !isHibernated(tenant) && sleepAction(tenant),
     isHibernated(tenant)
       ? action("Wake", () => perform(() => setDesired(name, "DESIRED_RUNNING"), `${name} is starting.`))
       : action("Hibernate…", () => hibernate(name)),
     status?.binding && !isMoving && action("Move…", () => moveTenant(name, status.binding?.cluster), "primary"),
   ];
+}
+
+/** @param {T.Tenant} tenant */
+function sleepAction(tenant) {
+  const { name } = tenant;
+  const order = (/** @type {T.SleepOrder} */ order) => () => placement.ControlSleep({ name, order });
+  return isAsleep(tenant)
+    ? action("Wake", () => perform(order("SLEEP_ORDER_WAKE"), `${name} is waking.`))
+    : action("Sleep", () => perform(order("SLEEP_ORDER_SLEEP"), `${name} falls asleep unless it is in use.`));
 }
 
 /**

@@ -31,6 +31,12 @@ const TROUBLES = [
   ["Warning", "Warning"],
 ];
 
+/**
+ * Choices of the filter for phases that are no phase in the API, with their terms.
+ * @type {Record<string, string>}
+ */
+const STATES = { ASLEEP: "asleep = true", SPARE: "spare = true" };
+
 /** @type {Column<T.Tenant>[]} */
 const COLUMNS = [
   { title: "Tenant", cell: ({ name }) => link("tenants", name) },
@@ -45,6 +51,7 @@ const COLUMNS = [
 export async function tenantsView({ query }) {
   /** @type {[string, string][]} */
   const phases = Object.keys(TONES).map((phase) => [phase.replace("PHASE_", ""), label(phase, "PHASE_")]);
+  phases.push(...Object.keys(STATES).map((state) => /** @type {[string, string]} */ ([state, label(state, "")])));
   return [
     heading("Tenants", { text: "Open a tenant to see why it is where it is." }),
     h(
@@ -91,7 +98,11 @@ async function page(query) {
 function filterTerms(query) {
   const exact = ["owner", "class", "cluster", "phase", "trouble"].filter((field) => query.get(field));
   const prefix = query.get("name")?.toLowerCase().replaceAll("*", "");
-  return [...exact.map((field) => `${field} = ${quoted(query.get(field) ?? "")}`), ...(prefix ? [`name : ${quoted(`${prefix}*`)}`] : [])];
+  const term = (/** @type {string} */ field) => {
+    const value = query.get(field) ?? "";
+    return (field === "phase" && Object.hasOwn(STATES, value) && STATES[value]) || `${field} = ${quoted(value)}`;
+  };
+  return [...exact.map(term), ...(prefix ? [`name : ${quoted(`${prefix}*`)}`] : [])];
 }
 
 /**
@@ -109,6 +120,9 @@ export function clusterOf(binding) {
 /** @param {T.Tenant} tenant */
 export const isHibernated = ({ spec }) => spec?.desired === "DESIRED_HIBERNATED" || spec?.desired === "DESIRED_ARCHIVED";
 
+/** @param {T.Tenant} tenant */
+export const isAsleep = ({ status }) => status?.phase === "PHASE_RUNNING" && !!status.sleep?.asleep;
+
 /** @param {T.Trouble} trouble */
 export const toneOfTrouble = ({ kind }) => (["KIND_WAITS", "KIND_WARNING", "KIND_HELD_BACK"].includes(kind) ? "warn" : "bad");
 
@@ -119,8 +133,10 @@ export function tenantBadges(tenant) {
   const { phase, trouble } = status;
   const isStopping = phase === "PHASE_RUNNING" || trouble?.kind === "KIND_WAITS";
   const rests = isHibernated(tenant) && (phase === "PHASE_RUNNING" || phase === "PHASE_PLACED");
+  const state = isAsleep(tenant) ? badge("Asleep", "quiet") : badge(label(phase, "PHASE_"), TONES[phase] ?? "quiet");
   return [
-    rests ? badge(isStopping ? "Stopping" : "Hibernated", "quiet") : badge(label(phase, "PHASE_"), TONES[phase] ?? "quiet"),
+    rests ? badge(isStopping ? "Stopping" : "Hibernated", "quiet") : state,
+    status.spare && !status.spare.taken && badge("Spare", "quiet"),
     status.move && badge(status.move.stage === "MIGRATION_STAGE_SOAK" ? "Moved" : "Moving", "busy"),
     trouble && badge(label(trouble.kind, "KIND_"), toneOfTrouble(trouble)),
     status.misplaced && badge("Misplaced", "warn"),
