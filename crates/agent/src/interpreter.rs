@@ -16,6 +16,7 @@ use roadstead_core::model::static_volumes::StaticVolumes;
 use roadstead_core::model::{Capacity, ClusterDetails, ClusterEntry, GrowthRoom, Millis, Name, Revision, TenantId, Timestamp};
 use roadstead_core::reconcile::{Action, TenantSeen};
 use roadstead_seal::ClusterKey;
+use tokio::sync::watch;
 
 use crate::backup::{Credentials, TenantData};
 use crate::copier::{Copier, CopyPart, Reach};
@@ -228,6 +229,32 @@ pub trait Interpreter: Clone + Send + Sync + 'static {
     /// Whether the requests of a moving tenant would be held in this cluster.
     fn gate_state(&self, _tenant: &DesiredTenant) -> GateState {
         GateState::Ready
+    }
+
+    /// For a tenant that may sleep: whether it is in use or was since the last call, and whether a gate sees all of its clients.
+    fn take_use(&self, _tenant: &DesiredTenant) -> (bool, GateState) {
+        (false, GateState::Failed("this kind of cluster has no gates".to_owned()))
+    }
+
+    /// Changes when a sleeping tenant gets a request.
+    fn requests(&self) -> watch::Receiver<()> {
+        watch::channel(()).1
+    }
+
+    /// Stores the intent of the tenants that may sleep, for the next agent.
+    ///
+    /// # Errors
+    /// It cannot be stored.
+    fn store_sleepers(&self, _intent: Vec<u8>) -> impl Future<Output = Result<(), Failed>> + Send {
+        std::future::ready(Ok(()))
+    }
+
+    /// Reads what [`Self::store_sleepers`] has stored last.
+    ///
+    /// # Errors
+    /// It cannot be read at present.
+    fn load_sleepers(&self) -> impl Future<Output = Result<Option<Vec<u8>>, Failed>> + Send {
+        std::future::ready(Ok(None))
     }
 
     /// See [`TenantSeen::time_to_prove`].

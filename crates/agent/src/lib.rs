@@ -32,6 +32,7 @@ pub mod mover_pod;
 mod diff;
 mod long_requests;
 mod notices;
+mod schedule;
 mod given_secrets;
 pub mod engine;
 pub mod local;

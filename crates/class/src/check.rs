@@ -27,6 +27,7 @@ use crate::samples::{Sample, in_epoch, rendered, samples, tenant_of};
 use crate::secrets;
 use crate::services;
 use crate::site::TrafficEntry;
+use crate::spares;
 use crate::units::bytes_for_people;
 use crate::volume_use::{Shared, check_replicas, find_hidden, find_shared, overlapping_updates, unmounted};
 
@@ -44,6 +45,7 @@ pub fn check(class: &Class) -> Vec<Finding> {
     }
     static_rules(class, &mut findings);
     operator_quota::check(class, &mut findings);
+    spares::check(class, &mut findings);
     let (mut excess, mut shared, mut first) = (Excess::default(), Shared::default(), FirstRendered::default());
     for (index, sample) in samples.iter().enumerate() {
         match rendered(class, &sample.values) {

@@ -41,6 +41,7 @@ pub struct Class {
     pub(crate) bounds: Vec<Object>,
     /// The text of the template, if the class contains [`TENANT_NAME`].
     pub(crate) with_tenant_name: Option<String>,
+    pub(crate) has_spares: bool,
 }
 
 impl Class {
@@ -85,6 +86,7 @@ impl Class {
                 routes,
                 bounds,
                 with_tenant_name: version.template.contains(TENANT_NAME).then(|| version.template.clone()),
+                has_spares: version.spares.is_some_and(|spares| spares.count > 0),
             }),
             Some(_) | None => Err(findings.0),
         }
@@ -139,6 +141,8 @@ impl Class {
             vacated: Default::default(),
             secrets: Default::default(),
             copy: None,
+            sleep: Default::default(),
+            spare: None,
         }
     }
 

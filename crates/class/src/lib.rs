@@ -7,12 +7,12 @@
 //!
 //! 1. terms that all others use: `finding`, `fields`, `nearest`, `digest`, `names`, `quantity`, `units`, `cidr`, `kinds`;
 //! 2. a tenant's values: `schema`, `secret_text`, `budget` (limits on the work and memory of rendering), `expression`;
-//! 3. the result of rendering, in `given_secret`, `rendered` and `cede`, and the cluster's settings in `site`;
+//! 3. the result of rendering, in `given_secret`, `sleep`, `rendered` and `cede`, and the cluster's settings in `site`;
 //! 4. reading a class: `manifests` (its objects), `template` (its settings) with `entries`, `volumes`, `operator_volumes`, `secrets`,
 //!    `expose` and `open_ports`, and `class`;
 //! 5. `render`, with `pod_requests` (the sum of what pods request), `references`, `services`, `route_rules` and `route_kinds`;
 //! 6. refusing a class before it is stored: the rules from `pod_security` to `interpreted_values`, `samples` (the values that are tried),
-//!    `change` with `untried`, `secret_reads`, `drops` and `mounts` (from an earlier version), and `check`;
+//!    `change` with `untried`, `secret_reads`, `drops` and `mounts` (from an earlier version), `spares`, and `check`;
 //! 7. writing classes, with `yaml_text`: `import` for the manifests of an application, and `survey` for running namespaces.
 //!
 //! **Messages.** An agent that cannot render a tenant reports the text of the finding or [`RenderError`], and the placement service stores
@@ -32,6 +32,7 @@ mod secret_text;
 mod budget;
 mod expression;
 mod given_secret;
+mod sleep;
 mod rendered;
 mod cede;
 mod site;
@@ -66,6 +67,7 @@ mod untried;
 mod mounts;
 mod secret_reads;
 mod drops;
+mod spares;
 mod change;
 mod check;
 mod yaml_text;
@@ -86,7 +88,7 @@ pub use kinds::{RULES as ROLE_RULES, is_custom_resource, reaches_beyond_namespac
 pub use manifests::{MAX_DEPTH, MAX_NODES, MAX_OBJECTS, RECORD_CONFIG_MAP};
 pub use names::{
     ADOPTED_LABEL, ADOPTION_SECRET, EPOCH_LABEL, NAME_LABEL, OWNER_LABEL, SHARD_LABEL, SYSTEM_NAMESPACES, TENANT_LABEL, VOLUME_LABEL,
-    may_be_namespace_of, namespace_for, namespace_of,
+    first_name, may_be_namespace_of, namespace_for, namespace_of,
 };
 pub use nearest::closest_name;
 pub use pod_requests::{pod_size, total_requests};
@@ -97,16 +99,18 @@ pub use render::escapes::ESCAPED_ANNOTATION;
 pub use render::forwarder::{FORWARDER, FORWARDER_CERTIFICATES, FORWARDER_PORT, FORWARDER_REQUEST};
 pub use render::gate::{GATE_LABEL, GATE_ORDER, lead_to_origin};
 pub use render::gated::{GATE, GATE_CONTROL_PORT, GATE_ORIGIN, origin_of};
+pub use render::shared_gate::{GATE_NAMESPACE, SHARED_GATE, SHARED_GATE_FOLDER, SHARED_GATE_POLICY, SHARED_GATE_READY_PORT};
 pub use render::unconfined::DEFERRED;
 pub use render::{RenderError, render, try_render};
 pub use rendered::{
-    CededField, Exec, GatePlan, GatedPort, GatedService, Hook, LocalProcess, Manifest, ObjectId, ReadyCondition, Rendered, SecretPlan,
+    Carries, SharedPort, CededField, Exec, GatePlan, GatedPort, GatedService, Hook, LocalProcess, Manifest, ObjectId, ReadyCondition, Rendered, SecretPlan,
     SecretSource, StopPatch, StopStep, When,
 };
 pub use schema::{MAX_VALUES, MAX_VALUES_TEXT, Schema};
 pub use secret_text::{GeneratedValue, SecretText};
 pub use secrets::SECRET_CHARS;
 pub use site::{GKE_INGRESS_CLASSES, LISTENER_SET, METADATA_ADDRESSES, PULL_SECRET, Site, TrafficEntry};
+pub use sleep::{IgnoredRequests, SleepSettings};
 pub use template::PodSecurity;
 pub use units::duration as parse_duration;
 pub use volume_use::uses_claim;

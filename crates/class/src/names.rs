@@ -30,7 +30,13 @@ pub const SYSTEM_NAMESPACES: [&str; 3] = ["kube-", "openshift", "roadstead-"];
 /// Name of the namespace that a tenant was adopted in, or else [`namespace_of`].
 #[must_use]
 pub fn namespace_for(tenant: &TenantIntent) -> String {
-    tenant.adoption.as_ref().map_or_else(|| namespace_of(&tenant.name, tenant.id), |adoption| adoption.namespace.to_string())
+    tenant.adoption.as_ref().map_or_else(|| namespace_of(first_name(tenant), tenant.id), |adoption| adoption.namespace.to_string())
+}
+
+/// The name with which a tenant was created. It differs from the present name if the tenant was a spare.
+#[must_use]
+pub fn first_name(tenant: &TenantIntent) -> &Name {
+    tenant.spare.as_ref().map_or(&tenant.name, |spare| &spare.first_name)
 }
 
 /// Name of a namespace that Roadstead creates: the first characters of the tenant's name, and its UID, which makes the name unique.

@@ -12,6 +12,7 @@ use crate::digest::hex;
 use crate::given_secret::{GivenContent, GivenSecret};
 use crate::kinds::scales;
 use crate::secret_text::{GeneratedValue, SecretText};
+use crate::sleep::SleepSettings;
 
 /// Identifies an object in a tenant's namespace, or the namespace itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -203,7 +204,33 @@ pub struct GatePlan {
     pub hold_s: u64,
     /// In the order in which they are created. The first one is the NetworkPolicy, and the last one is the Deployment.
     pub objects: Vec<Manifest>,
+    /// The ports that the shared gate serves if the tenant may sleep, or why that gate could not see all of the tenant's clients.
+    pub shared: Result<Vec<SharedPort>, String>,
     pub(crate) denied: Vec<crate::cidr::Cidr>,
+}
+
+/// A port of a Service that leads to the shared gate.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SharedPort {
+    pub service: String,
+    /// The name of the port in the Service; empty if it has none.
+    pub name: String,
+    pub app_protocol: Option<String>,
+    /// The origin, as `host:port`.
+    pub to: String,
+    /// The port of the tenant's pods.
+    pub number: u16,
+    pub carries: Carries,
+    /// The peers of a network policy that may connect; `null` for all.
+    pub clients: Value,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Carries {
+    Requests,
+    /// Connections of clients to an open port.
+    Connections,
+    Other,
 }
 
 /// A Service whose pods a gate stands in for.
@@ -278,6 +305,8 @@ pub struct Rendered {
     /// The gate, or why the tenant's Service allows none; `None` without routes and open ports. The agent creates a gate only for a move or a
     /// restart, so it is not part of the digest.
     pub gate: Option<Result<GatePlan, String>>,
+    /// `None` if the tenant never sleeps. These settings change no object, so they are not part of the digest.
+    pub sleep: Option<SleepSettings>,
     /// Processes of the local interpreter by workload.
     pub local: BTreeMap<String, LocalProcess>,
 }

@@ -19,6 +19,7 @@ use crate::open_ports::{self, OpenPort, Protocol};
 use crate::operator_volumes::{self, OperatorVolume};
 use crate::rendered::{CededField, Exec, ReadyCondition, StopPatch, StopStep};
 use crate::secrets::{self, Secrets};
+use crate::sleep::{self, SleepSettings};
 use crate::units::duration;
 use crate::volumes;
 
@@ -98,6 +99,9 @@ pub(crate) struct Template {
     /// Like `max_stop`.
     pub(crate) deadline: Option<String>,
     pub(crate) local: BTreeMap<String, Local>,
+    pub(crate) sleep: SleepSettings,
+    /// The workloads that are updated when a spare is taken, and the Jobs that run only then.
+    pub(crate) personalised: Vec<String>,
 }
 
 #[derive(Default, Deserialize)]
@@ -188,6 +192,8 @@ impl Template {
                 "ready" => template.ready(&field, value, findings),
                 "quiesce" => template.quiesce(&field, value, findings),
                 "local" => template.local(&field, value, findings),
+                "sleep" => template.sleep = sleep::parse(&field, value, findings),
+                "personalise" => template.personalised = each(&field, value, findings, personalised),
                 _ => findings.add(field, "is an unknown field"),
             }
         }
@@ -266,6 +272,14 @@ fn egress(field: &str, value: Value, findings: &mut Findings) -> Option<Egress> 
     }
     let cidr = doc.cidr.parse().map_err(|problem: String| findings.add(format!("{field}.cidr"), problem)).ok()?;
     Some(Egress { cidr, ports: doc.ports, protocol: doc.protocol })
+}
+
+fn personalised(field: &str, value: Value, findings: &mut Findings) -> Option<String> {
+    let object = value.as_str().filter(|text| is_object(text));
+    if object.is_none() {
+        findings.add(field, "must name a workload or a Job, as in Deployment/web");
+    }
+    object.map(str::to_owned)
 }
 
 fn ceded(field: &str, value: Value, findings: &mut Findings) -> Option<CededField> {

@@ -135,6 +135,14 @@ impl Entry {
     }
 }
 
+/// Whether an entry leads a hostname to a gate. An entry whose certificate is not trusted must serve plain HTTP too.
+pub async fn reaches_gate(entry: Destination, hostname: &str) -> bool {
+    match Entry::new(entry) {
+        Ok(entry) => entry.reaches_gate(hostname).await,
+        Err(_) => false,
+    }
+}
+
 async fn is_gate(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static, hostname: &str) -> Option<()> {
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.ok()?;
     tokio::spawn(connection);

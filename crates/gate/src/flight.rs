@@ -7,6 +7,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::ages::Counted;
+use crate::usage::Use;
 
 /// A call of gRPC or an upgraded connection does not show whether it ends by itself. A drain ends it at this age.
 const ENDED_AFTER: Duration = Duration::from_secs(10);
@@ -34,7 +35,7 @@ pub(crate) struct Flights {
 
 impl Flights {
     pub(crate) fn begin(&self) -> Flight {
-        Flight { drain: self.drain.subscribe(), _request: Arc::new(self.requests.subscribe()), _counted: None }
+        Flight { drain: self.drain.subscribe(), _request: Arc::new(self.requests.subscribe()), _counted: None, _use: None }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -66,12 +67,18 @@ pub(crate) struct Flight {
     drain: watch::Receiver<Drain>,
     _request: Arc<watch::Receiver<()>>,
     _counted: Option<Counted>,
+    _use: Option<Arc<Use>>,
 }
 
 impl Flight {
     /// Marks a request that ends by itself, so that a stop waits for it. `None` removes the mark.
     pub(crate) fn counted(self, counted: Option<Counted>) -> Self {
         Self { _counted: counted, ..self }
+    }
+
+    /// Keeps a use open for as long as the request, with its answer or its upgraded connection.
+    pub(crate) fn using(self, open: Option<Use>) -> Self {
+        Self { _use: open.map(Arc::new), ..self }
     }
 
     /// Completes when a request that may be endless should be ended.

@@ -4,8 +4,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use hyper::StatusCode;
-use tokio::sync::Notify;
+use hyper::{Request, StatusCode};
+use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::Instant;
 
 use crate::ages::Ages;
@@ -14,6 +14,7 @@ use crate::flight::{Flight, Flights};
 use crate::held::{Held, Limits, Release, Ticket};
 use crate::link::Sender;
 use crate::upstream::{Backend, Upstream};
+use crate::usage::{Sleep, Use, Uses, Visit};
 
 /// The pause between two attempts to connect to an application that does not listen yet.
 const PROBE_EVERY: Duration = Duration::from_millis(10);
@@ -44,6 +45,8 @@ struct State {
     /// The requests from before the last drains, which may have been given up.
     earlier: Vec<Arc<Flights>>,
     ages: Ages,
+    /// `None` unless the tenant may sleep.
+    sleep: Option<Sleep>,
 }
 
 /// The backend of a request that may pass.
@@ -65,9 +68,20 @@ impl State {
     }
 }
 
+/// What several gates share.
+#[derive(Clone, Debug, Default)]
+pub struct Surroundings {
+    /// Is told when a sleeping tenant gets a request.
+    pub requested: watch::Sender<()>,
+    /// One permit for each byte of the held requests of all gates.
+    pub(crate) memory: Option<Arc<Semaphore>>,
+}
+
 #[derive(Debug)]
 struct Shared {
     limits: Limits,
+    surroundings: Surroundings,
+    uses: Arc<Uses>,
     state: Mutex<State>,
     /// Wakes the held requests.
     changed: Notify,
@@ -86,6 +100,12 @@ impl Gate {
     /// A gate that holds.
     #[must_use]
     pub fn new(limits: Limits) -> Self {
+        Self::within(limits, Surroundings::default())
+    }
+
+    /// Like [`Self::new`], for one of several gates.
+    #[must_use]
+    pub fn within(limits: Limits, surroundings: Surroundings) -> Self {
         let state = Mutex::new(State {
             way: Way::Hold,
             pauses: 0,
@@ -93,9 +113,10 @@ impl Gate {
             flights: Flights::default(),
             earlier: Vec::new(),
             ages: Ages::default(),
+            sleep: None,
         });
-        let (entered, used_at_ms) = Default::default();
-        Self(Arc::new(Shared { limits, state, changed: Notify::new(), entered, started: Instant::now(), used_at_ms }))
+        let (entered, used_at_ms, uses) = Default::default();
+        Self(Arc::new(Shared { limits, surroundings, uses, state, changed: Notify::new(), entered, started: Instant::now(), used_at_ms }))
     }
 
     /// Passes requests to an application at `host:port`, and releases the held ones gradually. While the application accepts no connection,
@@ -122,6 +143,35 @@ impl Gate {
     pub fn refuse(&self) {
         self.lock().way = Way::Refuse;
         self.0.changed.notify_waiters();
+    }
+
+    /// Sets the rules of a tenant that may sleep. They change neither whether the gate holds, nor the requests that have arrived.
+    pub fn set_sleep(&self, sleep: Option<Sleep>) {
+        self.lock().sleep = sleep;
+    }
+
+    pub(crate) fn may_sleep(&self) -> bool {
+        self.lock().sleep.is_some()
+    }
+
+    /// Whether a request or connection that counts is open, or has ended since the last call.
+    #[must_use]
+    pub fn take_use(&self) -> bool {
+        self.0.uses.take()
+    }
+
+    pub(crate) fn begin_use(&self) -> Use {
+        let open = self.0.uses.begin();
+        if self.lock().sleep.as_ref().is_some_and(|sleep| sleep.is_asleep) {
+            self.0.surroundings.requested.send_replace(());
+        }
+        open
+    }
+
+    /// What a request means for the tenant's sleep, and whether it would have to wait for the tenant to wake.
+    pub(crate) fn visit<B>(&self, request: &Request<B>) -> Option<(Visit, bool)> {
+        let state = self.lock();
+        state.sleep.as_ref().map(|sleep| (sleep.visit(request), sleep.is_asleep && matches!(state.way, Way::Hold | Way::Await(_))))
     }
 
     /// Holds new requests for as long as the result exists.
@@ -199,12 +249,15 @@ impl Gate {
         bytes: impl FnOnce() -> usize,
         deadline: &mut Option<Instant>,
     ) -> Result<Admission, OwnAnswer> {
-        let ticket = {
+        let (ticket, _memory) = {
             let mut state = self.lock();
             if let Some(admission) = state.admit(is_forwarded)? {
                 return Ok(admission);
             }
-            state.held.add(bytes(), self.0.limits).ok_or(TOO_MANY)?
+            let bytes = bytes();
+            let memory = self.0.surroundings.memory.as_ref().map(|all| all.try_acquire_many(u32::try_from(bytes).unwrap_or(u32::MAX)));
+            let memory = memory.transpose().map_err(|_| TOO_MANY)?;
+            (state.held.add(bytes, self.0.limits).ok_or(TOO_MANY)?, memory)
         };
         let place = Place { gate: self, ticket, is_forwarded };
         let deadline = *deadline.get_or_insert_with(|| Instant::now() + self.0.limits.time);

@@ -3,11 +3,13 @@
 //! A request reaches a backend at most once: it is tried again only if none of its bytes was sent. The gate speaks to a backend in the
 //! protocol of the request, HTTP/1.1 or HTTP/2. It knows nothing of placement, agents or Kubernetes.
 //!
-//! Modules in reading order: `order` (what an agent asks of a gate in a pod), `ages` and `flight` (requests that have reached a backend),
+//! Modules in reading order: `usage` (which requests wake a sleeper), `order` (what an agent asks of a gate in a pod), `ages` and `flight` (requests that have reached a backend),
 //! `held` (the requests that wait), `trust` and `entry` (another cluster as the backend), `link` (the same for open ports), `upstream`
 //! (connections to a backend), `gate` (passes and holds), `drain` (before a stop), `body` and `tunnel` (answers, and how the endless ones
 //! end), `proxy` (one request), `early` (a cheaper hold), `server`, `splice` and `ports` (connections that are not HTTP), `pod`.
+//! The gate that sleepers share: `sites` (its messages), `site` (one tenant), `shared`.
 
+mod usage;
 mod order;
 mod ages;
 mod flight;
@@ -26,14 +28,20 @@ mod server;
 mod splice;
 mod ports;
 mod pod;
+mod sites;
+mod site;
+mod shared;
 #[cfg(test)]
 mod tests;
 
 pub use drain::DRAIN_WITHIN;
-pub use entry::Destination;
-pub use gate::{Gate, Pause};
+pub use entry::{Destination, reaches_gate};
+pub use gate::{Gate, Pause, Surroundings};
 pub use held::Limits;
 pub use order::{Call, Link, OpenPort, Order, PortRules, Probe, Status};
 pub use pod::Pod;
 pub use server::{forward, serve};
+pub use shared::SharedPod;
+pub use sites::{Site, SitePort, Traffic, Update, Usage};
+pub use usage::{Ignored, Sleep};
 pub use tunnel::copy_websocket_frames;

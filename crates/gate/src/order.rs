@@ -9,6 +9,8 @@ use std::time::Duration;
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
+use crate::usage::Sleep;
+
 /// What a gate does with requests, and with new connections to open ports. `to` has the addresses of another cluster's entry; without any,
 /// only open ports are forwarded.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -101,6 +103,9 @@ pub struct Call {
     /// How long a gate that passes may wait for a [lull](crate::Gate::lull) before it follows an [`Order::Hold`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub patience: Option<Duration>,
+    /// Set for a tenant that may sleep.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sleep: Option<Sleep>,
 }
 
 /// The answer to a [`Call`]. During a drain, the gate waits a moment for its end before it answers.
@@ -129,4 +134,7 @@ pub struct Status {
     /// Whether the gate of [`PortRules::to`] has answered.
     #[serde(default)]
     pub is_linked: bool,
+    /// With [`Call::sleep`]: whether the tenant is in use, or was since the last answer.
+    #[serde(default)]
+    pub is_used: bool,
 }

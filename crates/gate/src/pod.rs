@@ -191,7 +191,8 @@ impl Orders {
         let (from_agent, mut to_agent) = stream.into_split();
         let mut lines = BufReader::new(from_agent).lines();
         while let Some(line) = tokio::time::timeout(SILENT_AFTER, lines.next_line()).await?? {
-            let Call { order, given_at_ms, probe, ports, patience } = serde_json::from_str(&line)?;
+            let Call { order, given_at_ms, probe, ports, patience, sleep } = serde_json::from_str(&line)?;
+            self.gates().for_each(|gate| gate.set_sleep(sleep.clone()));
             self.called_at_ms = given_at_ms;
             self.follow_patiently(order, ports, patience).await;
             self.probe(probe);
@@ -218,12 +219,14 @@ impl Orders {
             loses_https: self.loses_https.load(Ordering::Relaxed),
             connections: ports.connections(),
             is_linked: ports.is_linked(),
+            is_used: self.gates().filter(|gate| gate.take_use()).count() > 0 || ports.connections() > 0,
         }
     }
 
     fn read_file(&mut self) {
         let call = std::fs::read(&self.order_file).ok().and_then(|bytes| serde_json::from_slice::<Call>(&bytes).ok());
         if let Some(call) = call.filter(|call| call.given_at_ms > self.called_at_ms) {
+            self.gates().for_each(|gate| gate.set_sleep(call.sleep.clone()));
             self.follow(call.order.unattended(), call.ports);
         }
     }

@@ -27,7 +27,7 @@ use crate::upstream::Backend;
 /// How long a drain waits for connections. Sessions may never end, and each second prolongs the stop.
 const DRAIN_WITHIN: Duration = Duration::from_secs(3);
 /// The memory of a held connection. Its bytes are not read.
-const HELD_BYTES: usize = 2 << 10;
+pub(crate) const HELD_BYTES: usize = 2 << 10;
 
 /// What the connections of all open ports share.
 struct Shared {
@@ -217,7 +217,7 @@ pub(crate) async fn pass_connections(listener: TcpListener, to: String) {
     .await;
 }
 
-async fn pass(client: TcpStream, to: &str) -> io::Result<()> {
+pub(crate) async fn pass(client: TcpStream, to: &str) -> io::Result<()> {
     let application = TcpStream::connect(to).await?;
     roadstead_relay::configure(&application)?;
     splice(End::Socket(client), End::Socket(application)).await;
@@ -225,7 +225,7 @@ async fn pass(client: TcpStream, to: &str) -> io::Result<()> {
 }
 
 /// Accepts connections until this future is dropped. They outlast it.
-async fn accept<F: Future<Output = io::Result<()>> + Send + 'static>(listener: TcpListener, serve: impl Fn(TcpStream) -> F) {
+pub(crate) async fn accept<F: Future<Output = io::Result<()>> + Send + 'static>(listener: TcpListener, serve: impl Fn(TcpStream) -> F) {
     loop {
         match listener.accept().await {
             // The application's own probes reach only the gate, so the gate must notice a client that has vanished.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use http_body_util::{BodyExt, Either, Full};
 use hyper::body::{Body, Bytes, Incoming};
-use hyper::header::{CONNECTION, CONTENT_TYPE, EXPECT, HeaderName, HeaderValue, RETRY_AFTER, TE, TRANSFER_ENCODING, UPGRADE};
+use hyper::header::{CACHE_CONTROL, CONNECTION, CONTENT_TYPE, EXPECT, HeaderName, HeaderValue, RETRY_AFTER, TE, TRANSFER_ENCODING, UPGRADE};
 use hyper::{HeaderMap, Method, Request, Response, StatusCode, Version};
 use tokio::time::Instant;
 use tracing::warn;
@@ -15,6 +15,7 @@ use crate::entry::{self, OwnAnswer, PROBE_PATH, PROBED};
 use crate::gate::Gate;
 use crate::tunnel;
 use crate::upstream::{Backend, Failure};
+use crate::usage::Visit;
 
 /// The largest head of a request, and the most that the gate reads ahead of a body at a time.
 pub(crate) const BUFFER_BYTES: usize = 64 << 10;
@@ -31,6 +32,8 @@ static HOP_HEADERS: [HeaderName; 6] =
     [CONNECTION, HeaderName::from_static("keep-alive"), HeaderName::from_static("proxy-connection"), TE, TRANSFER_ENCODING, UPGRADE];
 
 const IN_PATH: OwnAnswer = (StatusCode::OK, "Requests for this site pass through its gate.\n");
+const ASLEEP: &str = "This site sleeps, and this request does not wake it.\n";
+const WAITING_PAGE: OwnAnswer = (StatusCode::SERVICE_UNAVAILABLE, include_str!("waiting.html"));
 const UNREACHABLE: OwnAnswer = (StatusCode::BAD_GATEWAY, "This site has moved, and its new location cannot be reached.\n");
 const UNANSWERED: OwnAnswer = (StatusCode::BAD_GATEWAY, "This site has not answered. It may have acted on the request.\n");
 
@@ -57,6 +60,11 @@ fn own_answer((status, text): OwnAnswer, is_read: bool) -> Answer {
     answer
 }
 
+fn not_cached(mut answer: Answer) -> Answer {
+    answer.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    answer
+}
+
 /// Holds a request for as long as the gate says, and sends it to the gate's backend. A request that was held before has a `deadline`.
 pub(crate) async fn proxy(gate: Gate, mut request: Request<Incoming>, mut deadline: Option<Instant>) -> Answer {
     let (hops, is_probe) = (entry::hops(&request), request.uri().path() == PROBE_PATH);
@@ -68,6 +76,17 @@ pub(crate) async fn proxy(gate: Gate, mut request: Request<Incoming>, mut deadli
         // An older forwarder in the other cluster sends a probe back to the gate that asks.
         answer.headers_mut().extend((hops == 0).then(|| (HeaderName::from_static(PROBED), HeaderValue::from_static("1"))));
         return answer;
+    }
+    let visit = gate.visit(&request);
+    let open = matches!(visit, Some((Visit::Counts | Visit::WantsPage, _))).then(|| gate.begin_use());
+    match visit {
+        Some((Visit::Ignored(status), true)) => return not_cached(refuse(request, (status, ASLEEP)).await),
+        Some((Visit::WantsPage, true)) => {
+            let mut page = not_cached(refuse(request, WAITING_PAGE).await);
+            page.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/html; charset=utf-8"));
+            return page;
+        }
+        Some((Visit::Counts, _) | (_, false)) | None => {}
     }
     let (version, is_get) = (request.version().max(Version::HTTP_11), request.method() == Method::GET);
     *request.version_mut() = version;
@@ -105,6 +124,7 @@ pub(crate) async fn proxy(gate: Gate, mut request: Request<Incoming>, mut deadli
         };
         gate.await_backend(upstream);
     };
+    let flight = flight.using(open);
     *response.version_mut() = version;
     remove_hop_headers(response.headers_mut());
     if let Some(client) = upgrade.filter(|_| response.status() == StatusCode::SWITCHING_PROTOCOLS) {

@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::io;
+use std::net::IpAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -44,6 +45,15 @@ struct Server<F> {
 ///
 /// Idle connections have no time limit. An entry in front of the gate closes them; a request could fail if the gate closed them too.
 pub async fn serve(listener: TcpListener, gate_of: impl Fn(&str) -> Option<Gate> + Send + Sync + 'static, stop: impl Future<Output = ()>) {
+    serve_clients(listener, move |_, host| gate_of(host), stop).await;
+}
+
+/// Like [`serve`], but `gate_of` also gets the client's address.
+pub(crate) async fn serve_clients(
+    listener: TcpListener,
+    gate_of: impl Fn(IpAddr, &str) -> Option<Gate> + Send + Sync + 'static,
+    stop: impl Future<Output = ()>,
+) {
     let mut builder = Builder::new(TokioExecutor::new());
     builder.http1().max_buf_size(BUFFER_BYTES);
     // The connection's window has room for all streams. Otherwise the bodies of held requests would block an upload in flight.
@@ -56,7 +66,7 @@ pub async fn serve(listener: TcpListener, gate_of: impl Fn(&str) -> Option<Gate>
         tokio::select! {
             () = &mut stop => break,
             accepted = listener.accept() => match accepted {
-                Ok((stream, _)) => drop(tokio::spawn(serve_connection(stream, server.clone(), connections.begin()))),
+                Ok((stream, client)) => drop(tokio::spawn(serve_connection((stream, client.ip().to_canonical()), server.clone(), connections.begin()))),
                 Err(error) => {
                     warn!(%error, "a connection cannot be accepted");
                     tokio::time::sleep(ACCEPT_PAUSE).await;
@@ -69,31 +79,32 @@ pub async fn serve(listener: TcpListener, gate_of: impl Fn(&str) -> Option<Gate>
     connections.ended().await;
 }
 
-async fn serve_connection<F: Fn(&str) -> Option<Gate>>(stream: TcpStream, server: Arc<Server<F>>, flight: Flight) -> io::Result<()> {
+async fn serve_connection<F: Fn(IpAddr, &str) -> Option<Gate>>((stream, client): (TcpStream, IpAddr), server: Arc<Server<F>>, flight: Flight) -> io::Result<()> {
     let _works_without = stream.set_nodelay(true);
     let first = tokio::select! {
         biased;
         first = early::first_bytes(&stream) => first?,
         () = flight.clone().until(Drain::Begun) => return Ok(()),
     };
-    let deadline = match early::host(&first).and_then(|host| (server.gate_of)(without_port(host))) {
+    // The gate of a sleeper must read a request to know whether it wakes the tenant.
+    let deadline = match early::host(&first).and_then(|host| (server.gate_of)(client, without_port(host))).filter(|gate| !gate.may_sleep()) {
         Some(gate) => early::hold(&stream, &gate, first.len()).await?,
         None => None,
     };
     // Boxed, so that a connection that is held early has no room for this future.
-    Box::pin(serve_requests(first, stream, deadline, &server, &flight)).await;
+    Box::pin(serve_requests(first, (stream, client), deadline, &server, &flight)).await;
     Ok(())
 }
 
 /// `first` was read from `stream` already, and `deadline` belongs to the first request.
-async fn serve_requests<F>(first: Vec<u8>, stream: TcpStream, deadline: Option<Instant>, server: &Server<F>, flight: &Flight)
+async fn serve_requests<F>(first: Vec<u8>, (stream, client): (TcpStream, IpAddr), deadline: Option<Instant>, server: &Server<F>, flight: &Flight)
 where
-    F: Fn(&str) -> Option<Gate>,
+    F: Fn(IpAddr, &str) -> Option<Gate>,
 {
     let is_first = AtomicBool::new(true);
     let service = service_fn(|request: Request<Incoming>| {
         let host = request.headers().get(HOST).and_then(|host| host.to_str().ok()).map(without_port).or(request.uri().host());
-        let (gate, deadline) = ((server.gate_of)(host.unwrap_or("")), deadline.filter(|_| is_first.swap(false, Ordering::Relaxed)));
+        let (gate, deadline) = ((server.gate_of)(client, host.unwrap_or("")), deadline.filter(|_| is_first.swap(false, Ordering::Relaxed)));
         async move {
             let Some(gate) = gate else { return Ok::<_, Infallible>(refuse(request, UNKNOWN_HOST).await) };
             Ok(proxy(gate, request, deadline).await)

@@ -48,7 +48,8 @@ impl Declared {
     /// The namespace that the tenant had, unless it was adopted.
     pub(super) fn namespace(&self) -> Option<String> {
         let tenant = v1::Tenant::decode(&*self.tenant.0).ok()?;
-        Some(namespace_of(&Name::new(&tenant.name).ok()?, tenant_id(&tenant.uid)?))
+        let first_name = tenant.status.and_then(|status| status.spare).map_or(tenant.name, |spare| spare.first_name);
+        Some(namespace_of(&Name::new(&first_name).ok()?, tenant_id(&tenant.uid)?))
     }
 }
 

@@ -210,6 +210,10 @@ impl Backups {
         }
     }
 
+    pub(super) fn is_active(&self, id: TenantId) -> bool {
+        self.tenants.get(&id).is_some_and(|known| known.running.is_some())
+    }
+
     /// The tenants whose volumes are in use.
     pub(super) fn active(&self) -> impl Iterator<Item = (TenantId, Revision)> {
         self.tenants.iter().filter_map(|(id, known)| Some((*id, known.running.as_ref()?.revision)))

@@ -9,8 +9,9 @@ use roadstead_api::v1;
 use roadstead_class::{Class, Rendered, Site, render};
 use roadstead_core::model::backup::BackupIntent;
 use roadstead_core::model::intent::{ClusterIntent, TenantIntent};
+use roadstead_core::model::sleep::Decided;
 use roadstead_core::model::{ClassVersion, EntrySupport, Millis, Name, Revision, TenantId};
-use roadstead_core::reconcile::Part;
+use roadstead_core::reconcile::{Part, gate_job};
 use roadstead_seal::ClusterKey;
 use roadstead_wire::class::class_unchecked;
 use roadstead_wire::{backup_agents, intent, values};
@@ -48,6 +49,8 @@ pub(super) struct ReceivedIntent {
     /// True until the stream has sent its first complete intent. That intent lists all tenants, so any other tenant is dropped from the
     /// intent.
     is_first: bool,
+    /// Whether the intent is a [kept copy](super::kept_intent), which names only some tenants.
+    is_kept: bool,
 }
 
 /// The contents of messages that do not form a complete intent yet.
@@ -115,9 +118,11 @@ impl ReceivedIntent {
                 secret_key::open(self.key()?, intent, secret)?.expose().clone().into_iter().map(|(key, value)| (key, ByteString(value)));
             Some((secret.name.to_string(), (secret.version, values.collect())))
         });
+        let spare = intent.spare.as_ref().map(|spare| v1::Spare { first_name: spare.first_name.to_string(), taken: true });
+        let status = spare.map(|spare| v1::TenantStatus { spare: Some(spare), ..Default::default() });
         Declared {
             tenant: ByteString(
-                v1::Tenant { name: intent.name.to_string(), uid: intent.id.to_string(), spec, ..Default::default() }.encode_to_vec(),
+                v1::Tenant { name: intent.name.to_string(), uid: intent.id.to_string(), spec, status, ..Default::default() }.encode_to_vec(),
             ),
             class: ByteString(self.encoded_classes.get(&(intent.class.clone(), intent.version.clone())).cloned().unwrap_or_default()),
             epoch: intent.epoch,
@@ -172,6 +177,45 @@ impl ReceivedIntent {
         Some(self.complete(generation))
     }
 
+    /// Acts on a kept copy until a stream has sent a complete intent.
+    pub(super) fn receive_kept(&mut self, message: &v1::WatchIntentResponse) -> BTreeSet<TenantId> {
+        let of_stream = (std::mem::take(&mut self.partial), self.is_first);
+        let changed = self.receive(message).unwrap_or_default();
+        ((self.partial, self.is_first), self.is_kept) = (of_stream, true);
+        changed
+    }
+
+    pub(super) fn is_kept(&self) -> bool {
+        self.is_kept
+    }
+
+    /// The tenants that may sleep and do not move, with their classes. Each of them that a new agent finds stopped stays asleep.
+    pub(super) fn of_sleepers(&self) -> v1::WatchIntentResponse {
+        let stays = |it: &&DesiredTenant| it.sleep().is_some() && it.intent.is_serving() && gate_job(&it.intent).is_none();
+        let sleepers = || self.tenants.values().filter(stays).map(|tenant| &tenant.intent);
+        let wire = |tenant: &TenantIntent| {
+            let mut tenant = tenant.clone();
+            tenant.decide(Decided::Awake);
+            (tenant.sleep.is_asleep, tenant.sleep.order) = (true, None);
+            intent::wire_intent(&tenant)
+        };
+        let classes: BTreeSet<ClassKey> = sleepers().map(|tenant| (tenant.class.clone(), tenant.version.clone())).collect();
+        v1::WatchIntentResponse {
+            generation: Some(values::wire_revision(self.generation())),
+            classes: classes.iter().filter_map(|key| v1::Class::decode(&self.encoded_classes.get(key)?[..]).ok()).collect(),
+            tenants: sleepers().map(wire).collect(),
+            ..Default::default()
+        }
+    }
+
+    /// Applies a decision about a tenant's sleep. It holds for later intents too, as long as the tenant may sleep.
+    pub(super) fn decide(&mut self, id: TenantId, decided: Decided) {
+        self.tenants.get_mut(&id).into_iter().for_each(|tenant| tenant.intent.decide(decided));
+        if let Ok(index) = self.cluster.tenants.binary_search_by_key(&id, |tenant| tenant.id) {
+            self.cluster.tenants[index].decide(decided);
+        }
+    }
+
     /// Creates the new complete intent from the received messages. Returns the tenants whose desired state has changed.
     fn complete(&mut self, generation: Revision) -> BTreeSet<TenantId> {
         let Partial { tenants, backups, mut gone, classes } = std::mem::take(&mut self.partial);
@@ -180,6 +224,7 @@ impl ReceivedIntent {
         }
         self.backups.retain(|id, _| !gone.contains(id) && !tenants.contains_key(id));
         self.backups.extend(backups.into_iter().filter_map(|(id, wire)| Some((id, (backup_agents::intent(&wire)?, wire.spec?)))));
+        self.is_kept = false;
         let mut changed = gone;
         changed.retain(|id| self.tenants.remove(id).is_some());
         // Each stream sends the classes again. A tenant has changed only if its rendered objects differ.
@@ -257,6 +302,7 @@ impl ReceivedIntent {
     }
 
     fn render(&self, mut intent: TenantIntent) -> DesiredTenant {
+        intent.decide(Decided::Awake);
         let key = (intent.class.clone(), intent.version.clone());
         let rendered = match self.classes.get(&key) {
             None => Err(format!("the agent has not received class {}@{} yet", key.0, key.1)),
@@ -271,7 +317,11 @@ impl ReceivedIntent {
         if !rendered.as_ref().is_ok_and(|rendered| matches!(&rendered.gate, Some(Ok(plan)) if !plan.open_ports.is_empty())) {
             intent.links = Default::default();
         }
-        DesiredTenant { intent, rendered }
+        let mut tenant = DesiredTenant { intent, rendered };
+        if let Some(known) = self.tenants.get(&tenant.intent.id).filter(|_| tenant.keeps_sleep()) {
+            tenant.intent.decide(known.intent.sleep.decided);
+        }
+        tenant
     }
 }
 

@@ -15,6 +15,7 @@
 //! - [`slots`] and [`workers`]: the tasks that carry out actions, and limits for their number;
 //! - [`move_check`] and [`movers`]: checks and copies of volumes for tenants that move to another cluster;
 //! - [`backups`]: backups and restores;
+//! - [`sleepers`]: idle tenants, and [`kept_intent`]: waking them without the placement service;
 //! - [`status`] and [`report`]: reports to the placement service;
 //! - [`questions`]: answers to `roadstead diff` and `roadstead move --dry-run`;
 //! - this module: the main loop.
@@ -34,18 +35,20 @@ mod workers;
 mod move_check;
 mod movers;
 mod backups;
+mod sleepers;
+mod kept_intent;
 mod status;
 mod report;
 mod questions;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use roadstead_api::v1;
 use roadstead_class::Site;
-use roadstead_core::model::TenantId;
+use roadstead_core::model::{Revision, TenantId};
 use roadstead_core::model::migration::Stage;
 use roadstead_core::reconcile::Limits;
 use tokio::sync::mpsc;
@@ -57,6 +60,7 @@ use backups::Backups;
 use clock::{Clock, WakeUp};
 use fence::Fence;
 use intent::ReceivedIntent;
+use kept_intent::KeptIntent;
 use movers::Movers;
 use observations::Observations;
 use orphans::{Orphans, detached_volumes, oversized_volumes};
@@ -65,6 +69,7 @@ use questions::Questions;
 use removals::StoredRemovals;
 use report::{Closed, Reporter};
 use secret_key::KeyLoader;
+use sleepers::{Facts, Sleepers};
 use slots::SlotLimits;
 use superseded::Superseded;
 use workers::{Ended, Finished, Workers};
@@ -136,6 +141,8 @@ pub struct Engine<I: Interpreter> {
     workers: Workers,
     movers: Movers,
     backups: Backups,
+    sleepers: Sleepers,
+    kept_intent: KeptIntent,
     reporter: Reporter,
     questions: Questions,
     wake_up: WakeUp,
@@ -177,6 +184,8 @@ impl<I: Interpreter> Engine<I> {
             workers: Workers::new(slots),
             movers: Movers::new(),
             backups: Backups::new(),
+            sleepers: Sleepers::default(),
+            kept_intent: KeptIntent::new(),
             reporter: Reporter::new(),
             questions: Questions::default(),
             wake_up: WakeUp::default(),
@@ -188,12 +197,13 @@ impl<I: Interpreter> Engine<I> {
     pub async fn run(&mut self, mut events: mpsc::Receiver<ServiceEvent>, reports: mpsc::Sender<v1::ObserveRequest>) {
         let mut check = tokio::time::interval(CHECK_EVERY);
         check.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let interpreter = self.interpreter.clone();
+        let (interpreter, mut requests) = (self.interpreter.clone(), self.interpreter.requests());
         loop {
             if let Some(key) = self.key_loader.load(&interpreter).await {
                 let changed = self.intent.set_key(key);
                 self.tenants_changed(changed);
             }
+            self.keep_intent().await;
             tokio::select! {
                 event = events.recv() => match event {
                     Some(event) => self.receive(event),
@@ -203,7 +213,11 @@ impl<I: Interpreter> Engine<I> {
                 Some(finished) = self.workers.next_finished() => self.worker_finished(finished),
                 () = self.movers.changed() => {}
                 () = self.backups.changed() => {}
-                _ = check.tick() => self.check(),
+                Ok(()) = requests.changed() => self.follow_sleepers(true),
+                _ = check.tick() => {
+                    self.follow_sleepers(true);
+                    self.check();
+                }
                 () = self.wake_up.wait() => {}
             }
             while let Ok(event) = events.try_recv() {
@@ -256,11 +270,46 @@ impl<I: Interpreter> Engine<I> {
         if changed.is_empty() && self.intent.generation() != before || was_restoring && !awaits_reports(&self.intent) {
             self.reporter.repeat();
         }
-        self.backups.follow(&self.intent);
         self.superseded.follow(&self.intent);
-        self.movers.follow(&self.interpreter, self.intent.tenants());
-        self.set_copies();
+        self.follow_intent(changed);
+    }
+
+    fn follow_intent(&mut self, changed: BTreeSet<TenantId>) {
+        if !self.intent.is_kept() {
+            self.backups.follow(&self.intent);
+            self.movers.follow(&self.interpreter, self.intent.tenants());
+            self.set_copies();
+        }
         self.tenants_changed(changed);
+    }
+
+    async fn keep_intent(&mut self) {
+        if self.intent.generation() == Revision::default() {
+            if let Some(kept) = self.kept_intent.read(&self.interpreter, self.fence.generation()).await {
+                warn!(tenants = kept.tenants.len(), "no intent has arrived; until then, this agent looks after sleepers only");
+                let changed = self.intent.receive_kept(&kept);
+                self.tenants_changed(changed);
+            }
+        } else if !self.sleepers.is_empty() && !self.intent.is_kept() && self.fence.generation() == self.intent.generation() {
+            self.kept_intent.write(&self.interpreter, &self.intent);
+        }
+    }
+
+    /// Lets tenants fall asleep and wake. The steps of the last round count only if they `are_current`.
+    fn follow_sleepers(&mut self, are_current: bool) {
+        let is_judged = are_current && !self.sleepers.is_empty() && self.planner.has_decided(self.intent.generation());
+        let steps = self.planner.steps().iter().filter(|_| is_judged);
+        let conditions: BTreeMap<_, _> = steps.map(|(id, step)| (*id, &step.condition)).collect();
+        let facts_of = |id| Facts {
+            seen: self.observations.current(id).filter(|_| !self.workers.has(id)),
+            condition: conditions.get(&id).copied(),
+            is_backed_up: self.backups.is_active(id),
+        };
+        let changed = self.sleepers.follow(&self.interpreter, self.intent.tenants(), facts_of, self.clock.now());
+        changed.iter().for_each(|(id, decided)| self.intent.decide(*id, *decided));
+        if !changed.is_empty() {
+            self.follow_intent(changed.into_iter().map(|(id, _)| id).collect());
+        }
     }
 
     fn set_copies(&self) {
@@ -321,7 +370,8 @@ impl<I: Interpreter> Engine<I> {
     fn follow_settled_moves(&mut self) {
         let tenants = self.intent.tenants();
         let stage_of = |id| Some(tenants.get(&id)?.intent.copy.as_ref()?.stage);
-        let is_awaited = |id| matches!(stage_of(id), Some(Stage::Quiesce | Stage::Activate | Stage::RollBack));
+        let wakes = |id| tenants.get(&id).is_some_and(|tenant| tenant.intent.wakes());
+        let is_awaited = |id| wakes(id) || matches!(stage_of(id), Some(Stage::Quiesce | Stage::Activate | Stage::RollBack));
         if self.workers.next_settled(is_awaited).is_some_and(|at| self.wake_up.check_or_schedule(at)) {
             self.check();
         }
@@ -357,10 +407,15 @@ impl<I: Interpreter> Engine<I> {
             self.next_round.not_before = Instant::now() + CHECK_EVERY;
             return warn!(%error, "the intent's generation cannot be stored in the cluster; no tenant is changed until this succeeds");
         }
-        let (tenants, workers) = (self.intent.tenants(), &mut self.workers);
-        if !self.observations.refresh(&self.interpreter, tenants, |id| workers.has(id)) {
+        if !self.observe() {
             return;
         }
+        // A sleeper that is new to this agent must not be started.
+        self.follow_sleepers(false);
+        if self.observations.has_outdated() && !self.observe() {
+            return;
+        }
+        let (tenants, workers) = (self.intent.tenants(), &mut self.workers);
         workers.retain_logged(|id| tenants.contains_key(&id));
         let intent = self.intent.cluster();
         if !self.planner.decide(intent, self.observations.cluster(self.fence.generation()), self.clock.now()) {
@@ -369,9 +424,16 @@ impl<I: Interpreter> Engine<I> {
         self.backups.give_turn();
         self.interpreter.follow_intents(tenants);
         self.interpreter.set_oversized_volumes(&oversized_volumes(&intent.tenants, &self.observations));
-        self.orphans.update(&self.interpreter, self.planner.orphans(), &detached_volumes(&intent.tenants, &self.observations));
+        if !self.intent.is_kept() {
+            self.orphans.update(&self.interpreter, self.planner.orphans(), &detached_volumes(&intent.tenants, &self.observations));
+        }
         self.store_removals().await;
         self.workers.begin(&self.interpreter, self.planner.steps(), self.intent.tenants(), &self.observations);
+    }
+
+    /// Returns false if the cluster cannot be observed.
+    fn observe(&mut self) -> bool {
+        self.observations.refresh(&self.interpreter, self.intent.tenants(), |id| self.workers.has(id))
     }
 
     /// Stores new removals in the cluster before they begin. Removals that cannot be stored are postponed.
@@ -386,7 +448,7 @@ impl<I: Interpreter> Engine<I> {
     fn report(&mut self, reports: &mpsc::Sender<v1::ObserveRequest>) -> Result<(), Closed> {
         // Nothing is reported for an intent before the intent's generation is stored. Until then, another agent that replaces this agent
         // might act on an older intent.
-        if !self.fence.covers(self.intent.generation()) || !self.reporter.is_due(&mut self.wake_up) {
+        if !self.fence.covers(self.intent.generation()) || self.intent.is_kept() || !self.reporter.is_due(&mut self.wake_up) {
             return Ok(());
         }
         let facts = match self.interpreter.facts() {
@@ -405,6 +467,7 @@ impl<I: Interpreter> Engine<I> {
             workers: &self.workers,
             movers: &self.movers,
             backups: &self.backups,
+            sleepers: &self.sleepers,
             mover_support: move_check::support(&self.interpreter),
             shared_drivers: self.interpreter.shared_drivers(),
             time: self.clock.now(),

@@ -114,6 +114,11 @@ impl Observations {
         !self.unknown.contains(&id)
     }
 
+    /// The last observation of a tenant, unless something has changed since.
+    pub(super) fn current(&self, id: TenantId) -> Option<&TenantSeen> {
+        self.tenant(id).filter(|_| self.is_known(id) && !self.outdated.contains(&id) && self.failing.is_none())
+    }
+
     /// Whether the last observation of every tenant is still valid.
     pub(super) fn are_complete(&self) -> bool {
         self.unknown.is_empty() && self.failing.is_none()

@@ -6,6 +6,7 @@ use std::sync::LazyLock;
 use roadstead_api::v1;
 use roadstead_core::model::intent::TenantIntent;
 use roadstead_core::model::migration::{GateState, MoverSupport, ObservedProgress};
+use roadstead_core::model::sleep::SeenSleep;
 use roadstead_core::model::static_volumes::StaticVolumes;
 use roadstead_core::model::{Capacity, ClusterDetails, ClusterEntry, ClusterInfo, GrowthRoom, Revision, Role, TenantId, Timestamp};
 use roadstead_core::reconcile::{Condition, Step, TenantSeen};
@@ -16,6 +17,7 @@ use super::movers::{MoverReport, Movers};
 use super::observations::Observations;
 use super::orphans::Orphans;
 use super::planner::Planner;
+use super::sleepers::Sleepers;
 use super::workers::Workers;
 use crate::interpreter::{ClusterFacts, DesiredTenant};
 
@@ -29,6 +31,8 @@ pub(super) struct TenantStatus<'a> {
     pub(super) condition: Condition,
     /// Digest of the class that the tenant was rendered from; empty if the tenant could not be rendered.
     pub(super) class_digest: &'a str,
+    /// Why the tenant stays awake although it has an idle time.
+    pub(super) sleep_obstacle: Option<&'a str>,
 }
 
 pub(super) struct ClusterStatus<'a> {
@@ -67,6 +71,8 @@ pub(super) struct ClusterStatus<'a> {
     pub(super) secrets: Option<&'a v1::SecretsReport>,
     /// What the intent does not show yet about backups.
     pub(super) backups: Vec<v1::BackupNews>,
+    /// The tenants that should run here, sorted by id.
+    pub(super) sleep: Vec<SeenSleep>,
     /// The movers of tenants that move.
     pub(super) movers: Vec<MoverReport>,
     /// The progress of the copies that this cluster sends.
@@ -85,6 +91,7 @@ pub(super) struct Sources<'a> {
     pub(super) workers: &'a Workers,
     pub(super) movers: &'a Movers,
     pub(super) backups: &'a Backups,
+    pub(super) sleepers: &'a Sleepers,
     /// Whether tenants can move from and to this cluster, and the address of the cluster's relay.
     pub(super) mover_support: MoverSupport,
     /// The CSI drivers whose disks the agent may reattach.
@@ -94,7 +101,7 @@ pub(super) struct Sources<'a> {
 
 impl<'a> Sources<'a> {
     pub(super) fn collect(&self, facts: &'a ClusterFacts, gate: impl Fn(&DesiredTenant) -> GateState) -> ClusterStatus<'a> {
-        let Self { generation, intent, observations, planner, orphans, workers, movers, backups, ref mover_support, shared_drivers, time } =
+        let Self { generation, intent, observations, planner, orphans, workers, movers, backups, sleepers, ref mover_support, shared_drivers, time } =
             *self;
         let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
         let orphans_seen: Vec<_> = orphans.tenants().iter().filter_map(|id| Some((*id, self.seen(*id)?))).collect();
@@ -122,6 +129,7 @@ impl<'a> Sources<'a> {
             entry: intent.entry_support().map(|support| ClusterEntry { support: Some(support.clone()), ..facts.entry.clone() }),
             secrets: intent.secrets_report(),
             backups: backups.report(),
+            sleep: if is_decided { sleepers.report(intent.tenants()) } else { Vec::new() },
             static_volumes: &facts.static_volumes,
             mover_support: mover_support.clone(),
             shared_drivers,
@@ -148,7 +156,7 @@ impl<'a> Sources<'a> {
             if self.workers.has(intent.id) && (seen.stopped || !(is_loss(&condition) || waits && self.workers.is_slow(intent.id))) {
                 return None;
             }
-            Some(TenantStatus { intent, seen, condition, class_digest: self.intent.class_digest(intent.id) })
+            Some(TenantStatus { intent, seen, condition, class_digest: self.intent.class_digest(intent.id), sleep_obstacle: self.sleepers.obstacle(intent.id) })
         };
         self.intent.cluster().tenants.iter().filter(|intent| is_known(intent.id)).filter_map(status).collect()
     }

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use roadstead_core::model::sleep::Decided;
 use roadstead_core::model::{Role, ShardId, TenantId};
 use roadstead_core::reconcile::{Action, Part, PartSeen, Step, TenantSeen};
 use tokio::task::{self, JoinError, JoinSet};
@@ -93,9 +94,10 @@ impl Workers {
                 break;
             }
             let Some(tenant) = desired.get(id) else { continue };
-            let is_change = observations.tenant(*id).is_some_and(|seen| changes_running_objects(seen, step));
+            // Clients wait for a tenant that wakes, and these tenants have a limit of their own.
+            let is_change = !tenant.intent.wakes() && observations.tenant(*id).is_some_and(|seen| changes_running_objects(seen, step));
             let Some(slot) = slots.take(tenant.intent.shard, is_change) else { continue };
-            let is_new = self.started.is_new(*id, &step.actions);
+            let is_new = self.started.is_new(*id, &step.actions) && tenant.intent.sleep.decided == Decided::Awake;
             let work = carry_out(interpreter.clone(), tenant.clone(), step.actions.clone(), slot.clone(), is_new);
             let task = self.tasks.spawn(work).id();
             self.in_work.insert(*id, Worker { slot, task, began: now });
@@ -167,7 +169,7 @@ fn changes_running_objects(seen: &TenantSeen, step: &Step) -> bool {
 }
 
 /// Carries out actions, one after the other, until the tenant's intent changes or an action fails. New actions are logged at level INFO,
-/// repeated actions at level DEBUG.
+/// repeated actions and those for sleep at level DEBUG.
 async fn carry_out<I: Interpreter>(interpreter: I, tenant: DesiredTenant, actions: Vec<Action>, slot: Slot, is_new: bool) -> Finished {
     let id = tenant.intent.id;
     for action in actions {

@@ -15,8 +15,9 @@
 //! | `preflight` | finds out whether the cluster could start a pod, before a serving pod is ended |
 //! | `fence` | stops this agent if another agent has acted on a newer intent |
 //! | `secret_key` | stores the key for the secrets that callers give to tenants |
+//! | `sleepers` | stores the intent of sleepers for the next agent |
 //! | `actions` | creates, changes, stops and deletes a tenant's objects |
-//! | `gates` | lets requests wait while a move or an update stops the tenant's pods |
+//! | `gates` | lets requests wait while a move or an update stops the tenant's pods, and while the tenant sleeps |
 //! | `cluster` | starts the watches, and caches comparisons |
 //! | `copies` | copies the volumes of tenants that move to another cluster |
 //! | `custom_kinds` | finds the custom kinds that a namespace can hold |
@@ -37,6 +38,7 @@ mod observe;
 mod preflight;
 mod fence;
 mod secret_key;
+mod sleepers;
 mod actions;
 mod gates;
 mod cluster;
@@ -72,6 +74,7 @@ pub use self::cluster::{KubeInterpreter, OnUncounted, Settings};
 pub use self::custom_kinds::custom_kinds;
 pub use self::disks::marks::DISK_LABEL;
 pub use self::drift::Drift;
+pub use self::gates::SHARED_PORTS;
 pub use self::kind::Kind;
 pub use self::object::ready::not_ready;
 pub use self::secret_key::KEY_SECRET;
@@ -251,6 +254,22 @@ impl Interpreter for KubeInterpreter {
 
     fn gate_state(&self, desired: &DesiredTenant) -> GateState {
         self.shared.gates.state(desired)
+    }
+
+    fn take_use(&self, desired: &DesiredTenant) -> (bool, GateState) {
+        self.shared.gates.take_use(desired.intent.id)
+    }
+
+    fn requests(&self) -> tokio::sync::watch::Receiver<()> {
+        self.shared.gates.requests()
+    }
+
+    async fn store_sleepers(&self, intent: Vec<u8>) -> Result<(), Failed> {
+        sleepers::store(&Api::namespaced(self.writer.client.clone(), &self.shared.own_namespace), intent).await
+    }
+
+    async fn load_sleepers(&self) -> Result<Option<Vec<u8>>, Failed> {
+        sleepers::load(&Api::namespaced(self.writer.client.clone(), &self.shared.own_namespace)).await
     }
 
     async fn diff(&self, desired: &DesiredTenant) -> Result<Vec<ObjectDiff>, Failed> {

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
-use roadstead_class::namespace_of;
+use roadstead_class::{first_name, namespace_of};
 use roadstead_core::model::{Capacity, TenantId, Timestamp};
 use roadstead_core::reconcile::{Action, Part};
 use serde::{Deserialize, Serialize};
@@ -176,7 +176,7 @@ impl LocalInterpreter {
 
     /// A tenant without a record and processes, which is not added to the known tenants.
     pub(super) fn new_tenant(&self, desired: &DesiredTenant) -> Tenant {
-        let folder = self.folder.join("tenants").join(namespace_of(&desired.intent.name, desired.intent.id));
+        let folder = self.folder.join("tenants").join(namespace_of(first_name(&desired.intent), desired.intent.id));
         Tenant::new(folder, self.folder.join("templates"))
     }
 

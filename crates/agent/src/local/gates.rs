@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use roadstead_core::model::intent::TenantIntent;
 use roadstead_core::model::migration::{GateState, Side, Stage};
 use roadstead_core::model::{Epoch, Revision, Role};
-use roadstead_gate::{DRAIN_WITHIN, Gate, Limits};
+use roadstead_gate::{DRAIN_WITHIN, Gate, Limits, Surroundings};
 use tracing::warn;
 
 use crate::long_requests::{LongRequests, MOVE_PATIENCE, UPDATE_PATIENCE, outlasted};
@@ -53,12 +53,17 @@ impl TenantGate {
 
 /// The gates of all tenants that have a port, by the tenant's name. Clones share the gates.
 #[derive(Clone, Debug, Default)]
-pub struct Gates(Arc<Mutex<BTreeMap<String, TenantGate>>>);
+pub struct Gates(Arc<Mutex<BTreeMap<String, TenantGate>>>, Surroundings);
 
 impl Gates {
     #[must_use]
     pub fn of(&self, tenant: &str) -> Option<Gate> {
         self.lock().get(tenant).map(|it| it.gate.clone())
+    }
+
+    /// Changes when a sleeping tenant gets a request.
+    pub(super) fn requests(&self) -> tokio::sync::watch::Receiver<()> {
+        self.1.requested.subscribe()
     }
 
     /// The names of the tenants that have a gate.
@@ -91,7 +96,7 @@ impl Gates {
     fn replace(&self, tenant: &str, folder: &Path, wish: Option<Wish>, is_orphan: bool) {
         let mut gates = self.lock();
         if wish.is_some() && !gates.contains_key(tenant) {
-            let (gate, (wishes, orphans, long_requests, outlasting)) = (Gate::new(Limits::default()), Default::default());
+            let (gate, (wishes, orphans, long_requests, outlasting)) = (Gate::within(Limits::default(), self.1.clone()), Default::default());
             gates.insert(tenant.to_owned(), TenantGate { gate, wishes, orphans, long_requests, outlasting });
         }
         let Some(it) = gates.get_mut(tenant) else { return };

@@ -101,7 +101,12 @@ impl Interpreter for LocalInterpreter {
         let mut tenant = lock(&tenant);
         let seen = tenant.observe(Some(desired));
         if !self.drains.tenants().contains(&desired.intent.id) {
-            self.gates.wish(desired.intent.name.as_str(), tenant.folder(), tenant.wish(desired));
+            // Only a customer's tenant has a URL.
+            let is_spare = desired.intent.spare.as_ref().is_some_and(|spare| !spare.is_taken);
+            self.gates.wish(desired.intent.name.as_str(), tenant.folder(), tenant.wish(desired).filter(|_| !is_spare));
+        }
+        if let Some(gate) = self.gates.of(desired.intent.name.as_str()).filter(|_| desired.intent.should_run()) {
+            gate.set_sleep(desired.sleep_at_gate());
         }
         Ok(seen)
     }
@@ -157,6 +162,19 @@ impl Interpreter for LocalInterpreter {
 
     fn gate_state(&self, tenant: &DesiredTenant) -> GateState {
         self.gates.state(&tenant.intent)
+    }
+
+    fn take_use(&self, tenant: &DesiredTenant) -> (bool, GateState) {
+        let listens = tenant.rendered.as_ref().is_ok_and(|rendered| rendered.local.values().any(|process| process.listens));
+        match self.gates.of(tenant.intent.name.as_str()) {
+            _ if !listens => (false, GateState::Failed("none of its processes listens on {{ port }}".to_owned())),
+            Some(gate) => (gate.take_use(), GateState::Ready),
+            None => (false, GateState::Starting),
+        }
+    }
+
+    fn requests(&self) -> tokio::sync::watch::Receiver<()> {
+        self.gates.requests()
     }
 
     fn take_notices(&self) -> Vec<TenantNotice> {

@@ -72,10 +72,10 @@ type Listened<'a> = BTreeMap<u16, (&'a Port, &'a Taken<'a>)>;
 
 impl Renderer<'_> {
     /// See [`crate::Rendered::gate`]. `bounds` has the tenant's network policies.
-    pub(super) fn gate(&self, objects: &[RenderedObject], bounds: &[Manifest]) -> Result<Option<Result<GatePlan, String>>, RenderError> {
+    pub(super) fn gate(&self, of_class: &[RenderedObject], bounds: &[Manifest]) -> Result<Option<Result<GatePlan, String>>, RenderError> {
         let Some(image) = &self.site.forwarder_image else { return Ok(None) };
         let hostname = self.tenant.hostnames.first().filter(|_| self.site.entry != TrafficEntry::None);
-        let services = match self.gated_services(objects, hostname.is_some()) {
+        let services = match self.gated_services(of_class, hostname.is_some()) {
             Ok(services) if services.is_empty() => return Ok(None),
             Ok(services) => services,
             Err(why) => return Ok(Some(Err(why))),
@@ -121,14 +121,9 @@ impl Renderer<'_> {
             held: it.ports.iter().filter(|port| port.used >= Use::Routed).map(|port| port.of_service).collect(),
             moved: it.ports.iter().filter(|port| port.of_gate != port.number).map(|port| (port.of_service, port.of_gate)).collect(),
         };
-        Ok(Some(Ok(GatePlan {
-            services: services.iter().map(gated).collect(),
-            hostname,
-            open_ports,
-            hold_s: self.hold_s(),
-            objects,
-            denied,
-        })))
+        let gated: Vec<GatedService> = services.iter().map(gated).collect();
+        let shared = self.shared_ports(&services.iter().zip(&gated).collect::<Vec<_>>(), of_class, &ingress);
+        Ok(Some(Ok(GatePlan { services: gated, hostname, open_ports, hold_s: self.hold_s(), objects, shared, denied })))
     }
 
     fn hold_s(&self) -> u64 {

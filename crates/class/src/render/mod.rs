@@ -2,7 +2,7 @@
 //!
 //! Modules in reading order: `error`, `escapes` (values stay text), `evaluation` (expressions), `renderer` (the input), `restarts` (after a
 //! change of a ConfigMap), `workloads` (settings that Roadstead adds to a class's objects), `peers`, `certificates`, `secrets`, `bounds`
-//! (quota, limits, network policies), `open_ports`, `controller` (of the entry), `forwarder` (requests for a tenant that has moved), `gate`
+//! (quota, limits, network policies), `open_ports`, `controller` (of the entry), `forwarder` (requests for a tenant that has moved), `shared_gate`, `gate`
 //! (holds requests, too), `unconfined` (the bounds of adopted tenants), `route_settings`, `own_routes` (those in a class), `routes`
 //! (hostnames), this module (namespace, volumes, and the whole tenant).
 
@@ -20,6 +20,7 @@ mod open_ports;
 mod controller;
 pub(crate) mod forwarder;
 pub(crate) mod gated;
+pub(crate) mod shared_gate;
 pub(crate) mod gate;
 pub(crate) mod unconfined;
 mod route_settings;
@@ -48,8 +49,9 @@ use crate::names::{
     ADOPTED_LABEL, EPOCH_LABEL, NAME_LABEL, OWNER_LABEL, SHARD_LABEL, TENANT_LABEL, VOLUME_LABEL, is_label_value, is_object_name,
     namespace_for,
 };
-use crate::rendered::{LocalProcess, Manifest, ObjectId, Rendered, SecretSource};
+use crate::rendered::{LocalProcess, Manifest, ObjectId, ReadyCondition, Rendered, SecretSource};
 use crate::site::Site;
+use crate::sleep::SleepSettings;
 use crate::template::Local;
 use crate::units::bytes_text;
 use crate::volumes::VolumeMode;
@@ -112,6 +114,7 @@ fn render_with_budget(budget_factor: u64, class: &Class, tenant: &TenantIntent, 
         // A deadline of 0 would abort every move.
         deadline: stop_limit("quiesce.deadline", class.template.deadline.as_deref(), &engine, &context)?.filter(|time| time.0 > 0),
         gate: None,
+        sleep: sleep_of(class, tenant),
         local: renderer.local(&engine, &values)?,
     };
     let bounds = [renderer.bounds(&objects)?, renderer.open_ports(&engine, &context, &objects)?].concat();
@@ -128,8 +131,31 @@ fn render_with_budget(budget_factor: u64, class: &Class, tenant: &TenantIntent, 
         }
     }
     rendered.parts.insert(Part::Workloads, workloads);
+    personalise(class, tenant, &mut rendered);
     rendered.digest = digest_of(&rendered);
     Ok(rendered)
+}
+
+fn is_spare(tenant: &TenantIntent) -> bool {
+    tenant.spare.as_ref().is_some_and(|spare| !spare.is_taken)
+}
+
+fn sleep_of(class: &Class, tenant: &TenantIntent) -> Option<SleepSettings> {
+    let after = tenant.sleep.after.unwrap_or(class.template.sleep.after);
+    (after.0 > 0 && !is_spare(tenant)).then(|| SleepSettings { after, ..class.template.sleep.clone() })
+}
+
+/// A spare has none of the Jobs that personalise it, and every other tenant is ready only when they have completed.
+fn personalise(class: &Class, tenant: &TenantIntent, rendered: &mut Rendered) {
+    for job in class.template.personalised.iter().filter(|object| object.starts_with("Job/")) {
+        rendered.ready_conditions.retain(|condition| condition.object != *job);
+        if is_spare(tenant) {
+            rendered.parts.entry(Part::Workloads).or_default().retain(|it| it.id.to_string() != *job);
+            rendered.hooks.retain(|id, _| id.to_string() != *job);
+        } else {
+            rendered.ready_conditions.push(ReadyCondition { object: job.clone(), condition: "Complete".to_owned() });
+        }
+    }
 }
 
 /// The tenant's values with defaults.

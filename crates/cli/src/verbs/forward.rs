@@ -4,12 +4,15 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 
 use clap::Args;
-use roadstead_class::{FORWARDER_CERTIFICATES, FORWARDER_PORT, GATE_CONTROL_PORT, GATE_ORDER, GATE_ORIGIN};
-use roadstead_gate::{Destination, Limits, Pod, forward};
+use roadstead_class::{FORWARDER_CERTIFICATES, FORWARDER_PORT, GATE_CONTROL_PORT, GATE_ORDER, GATE_ORIGIN, SHARED_GATE_FOLDER, SHARED_GATE_READY_PORT};
+use roadstead_gate::{Destination, Limits, Pod, SharedPod, forward};
 use tokio::net::TcpListener;
 use tracing::info;
 
 use crate::failure::Failure;
+
+/// The agent needs this long to take a pod of the shared gate out of the slices of a thousand tenants.
+const SERVES_ON_FOR: std::time::Duration = std::time::Duration::from_secs(30);
 
 /// Arguments of `roadstead forward`.
 #[derive(Debug, Args)]
@@ -51,6 +54,9 @@ pub struct Gate {
     /// How long a request is held at most.
     #[arg(long, value_name = "SECONDS", default_value_t = Limits::default().time.as_secs())]
     hold_for: u64,
+    /// Serve all sleepers of the cluster, as the agent orders.
+    #[arg(long, conflicts_with_all = ["port", "routed_port", "open_port", "other_port"])]
+    shared: bool,
 }
 
 impl Gate {
@@ -64,6 +70,18 @@ impl Gate {
     }
 
     async fn serve(&self) -> std::io::Result<()> {
+        if self.shared {
+            let pod = SharedPod {
+                addresses: vec![Ipv6Addr::UNSPECIFIED.into(), Ipv4Addr::UNSPECIFIED.into()],
+                control: TcpListener::bind((Ipv4Addr::LOCALHOST, GATE_CONTROL_PORT)).await?,
+                ready_port: SHARED_GATE_READY_PORT,
+                file: Path::new(SHARED_GATE_FOLDER).join("sites.json"),
+                holds_alone_for: Limits::default().time / 2,
+                serves_on_for: SERVES_ON_FOR,
+            };
+            pod.run(super::dev::terminated()).await;
+            return Ok(());
+        }
         let exposed = self.port.map(|port| (port, GATE_ORIGIN.to_owned()));
         let time = std::time::Duration::from_secs(self.hold_for);
         let pod = Pod {

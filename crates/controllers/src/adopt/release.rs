@@ -198,6 +198,9 @@ fn check_running(found: &Found) -> Result<(), Error> {
         return Err(Error::failed(format!("the agent has stopped {}", id_of(stopped)))
             .hint("wait until the tenant runs; start an orphan with `kubectl scale`, unless it runs in another cluster"));
     }
+    if found.of_kind("Service").any(|it| it["spec"]["selector"][roadstead_class::GATE_LABEL] == roadstead_class::SHARED_GATE) {
+        return Err(Error::failed("its requests pass the gate of sleepers").hint("give it `sleep: {after: never}` first"));
+    }
     if found.of_kind("Deployment").any(|it| it["metadata"]["name"] == GATE) {
         let hint =
             format!("wait until its move or update has ended; in an orphan, restore the Service's selector and delete Deployment/{GATE}");

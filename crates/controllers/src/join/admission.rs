@@ -4,26 +4,28 @@
 //!
 //! The API server evaluates a policy for every matching write of every client, and most writes are made by Kubernetes' controllers in
 //! tenants' namespaces. So the rules are split into two policies: [`OUTSIDE`] excludes these namespaces by a selector, and [`KINDS`] covers
-//! all namespaces but only two kinds of objects.
+//! all namespaces but only three kinds of objects.
 
 use roadstead_agent::kube::copies::MoveSettings;
 use roadstead_agent::kube::copies::manifests::{CAPABILITIES, COMMAND, MOVER_NAMESPACE};
-use roadstead_agent::kube::{DISK_LABEL, KEY_SECRET, PULL_SECRET_TYPE};
+use roadstead_agent::kube::{DISK_LABEL, KEY_SECRET, PULL_SECRET_TYPE, SHARED_PORTS};
 use roadstead_agent::probe::{DIALER, LISTENER};
-use roadstead_class::{ADOPTED_LABEL, PULL_SECRET, SYSTEM_NAMESPACES, TENANT_LABEL};
+use roadstead_class::{ADOPTED_LABEL, GATE_NAMESPACE, PULL_SECRET, SYSTEM_NAMESPACES, TENANT_LABEL};
 use serde_json::{Value, json};
 
 use super::names::{AGENT, IDENTITY_SECRET, MANAGER, NAMESPACE, REASON_ANNOTATION, labels};
 
 /// Resources that the agent writes in its own namespace.
 const OWN_RESOURCES: &str = "['leases', 'configmaps']";
+/// Resources that it writes in the namespace of the shared gate.
+const GATE_RESOURCES: &str = "['deployments', 'poddisruptionbudgets', 'networkpolicies']";
 /// Concurrency shares of the agent's priority level. For comparison: Kubernetes' own levels have 30 shares for system accounts, and 20 and
 /// 100 shares for other clients.
 const SHARES: u32 = 20;
 
 /// Name of the policy for everything outside of tenants' namespaces.
 const OUTSIDE: &str = AGENT;
-/// Name of the policy for namespaces and role bindings.
+/// Name of the policy for namespaces, role bindings and EndpointSlices.
 pub const KINDS: &str = "roadstead-agent-kinds";
 
 /// Pod Security levels that tenants' namespaces may enforce, as a CEL list.
@@ -158,9 +160,20 @@ fn policy_of_kinds(privileged: bool, moves: bool) -> Value {
              request.operation == 'DELETE' || object.roleRef.kind == 'Role'",
             "The agent binds Roles of the tenant's own namespace only, not ClusterRoles: add a Role to the class.",
         ),
+        // A policy cannot look up the address of a pod. With these ports, a slice at least reaches no server of a node.
+        check(
+            &format!(
+                "request.resource.resource != 'endpointslices' || \
+                 (request.name.matches('-roadstead-ipv[46]$') && (request.operation == 'DELETE' || \
+                 (object.ports.all(p, p.port >= {} && p.port < {}) && \
+                 (!has(object.endpoints) || object.endpoints == null || object.endpoints.all(e, has(e.targetRef) && e.targetRef.__namespace__ == '{GATE_NAMESPACE}')))))",
+                SHARED_PORTS.start, SHARED_PORTS.end
+            ),
+            "The agent writes only the EndpointSlices that lead to the shared gate: create other slices with another account.",
+        ),
     ];
     let why = format!("prevents {AGENT} from taking over other namespaces, and from giving tenants rights outside of their namespace");
-    let rules = [rule("", &["namespaces", "namespaces/*"]), rule("rbac.authorization.k8s.io", &["rolebindings"])];
+    let rules = [rule("", &["namespaces", "namespaces/*"]), rule("rbac.authorization.k8s.io", &["rolebindings"]), rule("discovery.k8s.io", &["endpointslices"])];
     policy(KINDS, &why, &json!({"resourceRules": rules}), &variables, &validations)
 }
 
@@ -246,6 +259,15 @@ fn policy_outside(moves: Option<&MoveSettings>) -> Value {
                  object.spec.containers.all(c, !has(c.env) && !has(c.envFrom)) && !has(object.spec.initContainers)))"
             ),
         },
+        {
+            "name": "isOfSharedGate",
+            "expression": format!(
+                "request.namespace == '{GATE_NAMESPACE}' && (request.resource.resource in {GATE_RESOURCES} || \
+                 (request.resource.resource == 'pods' && request.operation == 'CONNECT' && request.subResource == 'portforward') || \
+                 (request.resource.resource == 'secrets' && request.operation != 'DELETE' && request.name == '{PULL_SECRET}' && \
+                 object.type == '{PULL_SECRET_TYPE}'))"
+            ),
+        },
     ]);
     let mut is_own_mover = "";
     if let (Some(moves), Some(variables)) = (moves, variables.as_array_mut()) {
@@ -267,7 +289,7 @@ fn policy_outside(moves: Option<&MoveSettings>) -> Value {
         check(
             &format!(
                 "namespaceObject == null || (request.namespace == '{NAMESPACE}' && request.resource.resource in {OWN_RESOURCES}) || \
-                 variables.isOwnCertificate || variables.isOwnKey || variables.isOwnProbe{is_own_mover}"
+                 variables.isOwnCertificate || variables.isOwnKey || variables.isOwnProbe || variables.isOfSharedGate{is_own_mover}"
             ),
             &format!(
                 "This namespace is no tenant's: the agent writes in namespaces with the label {TENANT_LABEL} only. Write the object with another \

@@ -35,7 +35,7 @@ impl AgentSpec {
     /// All manifests in the order of their creation: the policies that limit the agent's account, then the account's rights, then the pods.
     #[must_use]
     pub fn manifests(&self) -> Vec<Value> {
-        let mut all = vec![workload::namespace(), workload::account()];
+        let mut all = vec![workload::namespace(), workload::account(), workload::gate_namespace()];
         if self.moves.is_allowed() {
             all.push(workload::mover_namespace());
             all.push(roadstead_agent::kube::copies::manifests::priority_class());

@@ -174,10 +174,11 @@ fn rules(wanted: &RuleInputs<'_>) -> Vec<Rule> {
             rules.push(rule(group, &[snapshots], &["list", "create", "delete"], "backups that show one moment"));
         }
         rules.push(rule(RBAC, &["roles", "rolebindings"], &["list"], "naming the roles that a move does not copy"));
-        rules.push(rule("discovery.k8s.io", &["endpointslices"], &["list"], "naming the addresses that a move does not copy"));
     }
     if wanted.ingresses || wanted.routes || wanted.moves {
         rules.push(rule("", &["pods/portforward"], &["get", "create"], "orders for the gates that hold tenants' requests"));
+        let why = "leading sleepers' Services to their gate; naming the addresses that a move does not copy";
+        rules.push(rule("discovery.k8s.io", &["endpointslices"], &KEEP, why));
     }
     if wanted.shared_disks {
         rules.push(rule("", &["persistentvolumes"], &["create", "patch", "delete"], "disks that tenants take to and from other clusters"));

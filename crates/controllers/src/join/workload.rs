@@ -31,6 +31,12 @@ pub fn mover_namespace() -> Value {
     enforcing_namespace(MOVER_NAMESPACE, "privileged")
 }
 
+/// The namespace of the gate that sleepers share. The agent starts that gate when the first tenant needs it.
+#[must_use]
+pub fn gate_namespace() -> Value {
+    enforcing_namespace(roadstead_class::GATE_NAMESPACE, "restricted")
+}
+
 fn enforcing_namespace(name: &str, pod_security: &str) -> Value {
     let mut labels = labels();
     labels["pod-security.kubernetes.io/enforce"] = json!(pod_security);

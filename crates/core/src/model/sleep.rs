@@ -31,6 +31,17 @@ pub struct SleepIntent {
     pub is_asleep: bool,
     /// The order that no report has answered yet, with the entry that gave it.
     pub order: Option<(Revision, Order)>,
+    /// Only the agent sets this field. It is neither stored nor sent.
+    pub decided: Decided,
+}
+
+/// What an agent has decided about a tenant that should run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Decided {
+    #[default]
+    Awake,
+    Asleep,
+    Waking,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,7 +3,7 @@
 //! The same code decides for all interpreters of [`Action`]: a Kubernetes cluster, folders and processes, the simulator's model. An
 //! interpreter compares the rendered objects with the existing ones, [`Part`] by part, and carries actions out. Interpreters decide
 //! nothing. Modules in reading order: `disks` (disks that clusters share), `seen` (what exists), `restore_guard` (outdated intents),
-//! `action`, `step` (one tenant), `requests` (its gate), `phase` (what is reported), `limits`, `backoff`, `removal_limit` and `rollout_limit` (actions that must
+//! `action`, `step` (one tenant), `requests` (its gate), `sleep`, `phase` (what is reported), `limits`, `backoff`, `removal_limit` and `rollout_limit` (actions that must
 //! wait), `memory` (the data that these three modules keep between calls), and `round` (a whole cluster).
 //!
 //! These rules hold for every state of the cluster. Each has a property test:
@@ -22,6 +22,7 @@ mod action;
 mod step;
 pub mod backup;
 mod requests;
+pub mod sleep;
 mod phase;
 mod limits;
 mod backoff;

@@ -8,6 +8,16 @@ use crate::model::{ObservedPhase, Role};
 /// The phase that an agent reports for a tenant; `None` while the tenant is neither running nor stopped nor gone.
 #[must_use]
 pub fn observed_phase(wanted: &TenantIntent, seen: &TenantSeen, condition: &Condition) -> Option<ObservedPhase> {
+    match phase_for_role(wanted, seen, condition) {
+        // A sleeper serves its clients, unless it could not wake.
+        Some(ObservedPhase::Stopped) if wanted.sleeps() && !matches!(condition, Condition::VolumeLost(_) | Condition::SecretLost(_)) => {
+            (*condition == Condition::Stopped).then_some(ObservedPhase::Running)
+        }
+        phase => phase,
+    }
+}
+
+fn phase_for_role(wanted: &TenantIntent, seen: &TenantSeen, condition: &Condition) -> Option<ObservedPhase> {
     // After a restore, a phase other than `Receiving` proves that the tenant was switched to this cluster. If the target has no namespace
     // for the tenant, the switch cannot have happened, so report `Receiving`.
     let is_expected = wanted.copy.as_ref().is_some_and(|copy| copy.side == Side::Target && !copy.stage.is_switched());

@@ -1,6 +1,5 @@
 //! Decides what the gate in one cluster does with the requests of a moving tenant.
 
-use crate::model::Role;
 use crate::model::intent::TenantIntent;
 use crate::model::migration::{Side, Stage};
 
@@ -25,7 +24,7 @@ pub enum GateJob<'a> {
 /// `None` if the tenant's requests need no gate in this cluster.
 #[must_use]
 pub fn gate_job(wanted: &TenantIntent) -> Option<GateJob<'_>> {
-    let (copy, runs) = (wanted.copy.as_ref()?, wanted.role == Role::Run);
+    let (copy, runs) = (wanted.copy.as_ref()?, wanted.should_run());
     let to = wanted.forward_to().or(wanted.links.to.as_ref().map(|_| &[][..]));
     match (copy.side, copy.stage) {
         (Side::Source, Stage::Reserve | Stage::PreCopy) => runs.then_some(GateJob::Enter),

@@ -46,9 +46,9 @@ impl RolloutLimit {
             (Role::Run, Some(PartSeen::Differs)) => {}
             _ => drop(self.unready.remove(&wanted.id)),
         }
-        // The limit does not apply while a moving tenant is stopped, forwarded or started again, because the tenant's clients are waiting.
+        // The limit does not apply while a moving tenant is stopped, forwarded or started again, or a sleeper wakes, because the tenant's clients are waiting.
         let is_switching = wanted.forward_to().is_some() || wanted.copy.as_ref().is_some_and(|copy| copy.stage == Stage::Activate);
-        if !changes_running_objects(seen, step) || is_repair || is_switching {
+        if !changes_running_objects(seen, step) || is_repair || is_switching || wanted.wakes() {
             return;
         }
         let others = || self.changing.values().filter(|(class, _)| *class == wanted.class).count();

@@ -208,7 +208,7 @@ fn run(wanted: &TenantIntent, seen: &TenantSeen, mut actions: Vec<Action>) -> St
 /// has left: an empty volume there would pass for a copy of the tenant's data. A restore creates its volumes itself.
 fn stop_and_keep(wanted: &TenantIntent, seen: &TenantSeen, mut actions: Vec<Action>) -> Step {
     let stopped = seen.stopped || seen.namespace == NamespaceSeen::None;
-    let (routes, keeps_routes) = (part_seen(seen, Part::Routes), wanted.forward_to().is_some());
+    let (routes, keeps_routes) = (part_seen(seen, Part::Routes), wanted.forward_to().is_some() || wanted.sleeps());
     let is_quiescing = !stopped && wanted.is_at(Side::Source, Stage::Quiesce);
     // The target of a move may still forward as an orphan, and needs its routes again in the next stage.
     if !keeps_routes && *routes != PartSeen::Missing && !wanted.is_at(Side::Target, Stage::Reserve) {
@@ -240,9 +240,10 @@ fn stop_and_keep(wanted: &TenantIntent, seen: &TenantSeen, mut actions: Vec<Acti
     if keeps_routes && !is_quiescing { with_forwarding(wanted, seen, step) } else { step }
 }
 
-/// Adds the routes that forward requests to another cluster. This action comes last, so that its failure does not prevent a stop.
+/// Adds the routes that forward requests to another cluster, or wake a sleeper. This action comes last, so that its failure does not prevent a stop.
 fn with_forwarding(wanted: &TenantIntent, seen: &TenantSeen, mut step: Step) -> Step {
     let trouble = match put(seen, Part::Routes, &mut step.actions) {
+        Ok(_) if wanted.sleeps() => None,
         Ok(waits) => waits.map(|why| Condition::Progressing(format!("its hostnames are not forwarded yet: {why}"))),
         Err(condition) => Some(condition),
     };

@@ -59,7 +59,7 @@ impl Cluster {
     }
 
     async fn order(&mut self, order: &Order) -> Status {
-        let call = Call { order: order.clone(), given_at_ms: 2, probe: self.probe.clone(), ports: None, patience: self.patience };
+        let call = Call { order: order.clone(), given_at_ms: 2, probe: self.probe.clone(), ports: None, patience: self.patience, sleep: None };
         let call = serde_json::to_string(&call).unwrap();
         self.agent.write_all(format!("{call}\n").as_bytes()).await.unwrap();
         let mut line = String::new();
@@ -215,7 +215,7 @@ async fn a_hold_ends_if_no_agent_takes_over() {
 #[tokio::test]
 async fn a_gate_that_starts_without_an_agent_follows_its_file() {
     let (file, (entry, entry_port)) = (tempfile::NamedTempFile::new().unwrap(), listen().await);
-    let call = Call { order: Order::Forward { to: local() }, given_at_ms: 1, probe: None, ports: None, patience: None };
+    let call = Call { order: Order::Forward { to: local() }, given_at_ms: 1, probe: None, ports: None, patience: None, sleep: None };
     std::fs::write(&file, serde_json::to_vec(&call).unwrap()).unwrap();
     let source = Cluster::start(listen().await, entry_port, file.path()).await;
     let _client = send(source.port, REQUEST).await;

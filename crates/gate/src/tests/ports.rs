@@ -38,7 +38,7 @@ impl Cluster {
     }
 
     async fn until(&mut self, order: &Order, is_reached: impl Fn(Status) -> bool) -> Status {
-        let call = Call { order: order.clone(), given_at_ms: 1, probe: None, ports: Some(self.rules.clone()), patience: None };
+        let call = Call { order: order.clone(), given_at_ms: 1, probe: None, ports: Some(self.rules.clone()), patience: None, sleep: None };
         let reached = async {
             loop {
                 let mut line = String::new();

@@ -9,6 +9,7 @@ use roadstead_core::model::static_volumes::StaticVolumes;
 use roadstead_core::model::{Capacity, ClusterDetails, ClusterEntry, ClusterInfo, GrowthRoom, Revision, TenantId};
 use roadstead_wire::{details, inventory, movers, values};
 
+use super::sleep::SleepReports;
 use super::tenant::{TenantReport, Waits};
 use super::trouble_log::Trouble;
 use crate::engine::movers::MoverReport;
@@ -28,6 +29,7 @@ pub(super) struct ReportBuilder {
     /// What the placement service knows: the last accepted value of each item.
     accepted: Contents,
     waits: Waits,
+    sleep: SleepReports,
     /// Notices for the next report.
     pub(super) notices: Notices,
     /// The revision in the placement service's request for a complete report; `None` if no such request is open.
@@ -79,6 +81,7 @@ impl ReportBuilder {
         self.accepted.movers.clear();
         self.accepted.copies.clear();
         self.accepted.tenants.clear();
+        self.sleep.repeat();
     }
 
     /// The troubles of the tenants in the last report.
@@ -106,6 +109,7 @@ impl ReportBuilder {
     pub(super) fn accepted(&mut self, answer: &v1::ObserveResponse) {
         let Some(Sent { contents, is_complete, .. }) = self.sent.take() else { return };
         let Contents { tenants, capacity, growth, info, details, mover_support, movers, copies, entry, static_volumes, orphans } = contents;
+        self.sleep.accepted();
         let known = &mut self.accepted;
         known.tenants.extend(tenants);
         known.capacity = capacity.or(known.capacity.take());
@@ -153,9 +157,10 @@ impl ReportBuilder {
                 .map(Vec::from),
         };
         let notices = self.notices.take();
+        let sleep = if status.sleep.is_empty() { Vec::new() } else { self.sleep.news(&status.sleep, status.time) };
         let has_secrets = self.secrets.as_ref() != status.secrets;
         if contents.is_empty()
-            && notices.is_empty()
+            && notices.is_empty() && sleep.is_empty()
             && !has_secrets
             && self.backups == status.backups
             && complete_at.is_none()
@@ -170,6 +175,7 @@ impl ReportBuilder {
             notices: notices.clone(),
             secrets: self.secrets.clone(),
             backups: self.backups.clone(),
+            sleep: sleep.iter().map(roadstead_wire::sleep::wire_seen).collect(),
             running_orphans: running.map(|report| report.to_wire()).collect(),
             capacity: contents.capacity.as_ref().map(inventory::wire_capacity),
             info: contents.info.as_ref().map(inventory::wire_info),

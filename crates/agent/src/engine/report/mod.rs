@@ -1,11 +1,12 @@
 //! Sends reports to the placement service.
 //!
 //! A report contains only what has changed since the last accepted report; once a minute, everything is reported again. A report is sent
-//! only after the previous report was answered or lost. Modules in reading order: [`crash_loops`], [`tenant`] (the report of one tenant),
+//! only after the previous report was answered or lost. Modules in reading order: [`crash_loops`], [`tenant`] (the report of one tenant), [`sleep`],
 //! [`builder`] (a whole report), [`trouble_log`] (log messages about troubles), this module (when to send a report).
 
 mod crash_loops;
 mod tenant;
+mod sleep;
 mod builder;
 mod trouble_log;
 

@@ -10,6 +10,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use roadstead_api::v1;
 use roadstead_core::model::intent::TenantIntent;
 use roadstead_core::model::migration::{Side, Stage};
+use roadstead_core::model::sleep::{Decided, Order};
 use roadstead_core::model::{
     Epoch, MAX_VOLUMES, Millis, Name, ObservedFacts, ObservedPhase, Role, TenantId, Timestamp, TroubleKind, VolumeUid, one_line,
 };
@@ -22,6 +23,8 @@ use crate::engine::status::TenantStatus;
 
 /// After this time, the agent reports that a tenant is waiting.
 const REPORT_WAIT_AFTER: Millis = Millis::from_secs(5);
+/// The same for a tenant that falls asleep or wakes.
+const USUAL_STOP: Millis = Millis::from_secs(90);
 /// While a tenant waits, new reasons are reported at most this often.
 const REPORT_REASON_EVERY: Millis = Millis::from_secs(10);
 /// A restart that is already over is reported as a trouble for this time, so that the leader of the placement service acts on it.
@@ -44,7 +47,7 @@ pub(super) struct TenantReport {
 impl TenantReport {
     /// Reports a tenant in the intent. `accepted` is the tenant's last accepted report; `cluster` is the cluster's name.
     pub(super) fn new(status: &TenantStatus<'_>, cluster: &str, accepted: Option<&Self>, waits: &mut Waits, now: Timestamp) -> Self {
-        let TenantStatus { intent, seen, condition, class_digest } = status;
+        let TenantStatus { intent, seen, condition, class_digest, .. } = status;
         let newer_epoch = newer_epoch(intent, seen);
         let observed = match condition {
             // An agent has acted on the tenant in a newer epoch than the epoch in the intent. The placement service has lost the newer
@@ -59,7 +62,14 @@ impl TenantReport {
         // The placement service counts a running tenant as ready with its version only if the report names that version.
         let is_unproven = seen.is_version_unproven || seen.class_mark.is_some() && ready_for < seen.time_to_prove;
         // After a restore, a tenant that is left as it is runs with whatever version it had.
-        let hides_version = if *condition == Condition::Running { is_unproven } else { observed == Some(ObservedPhase::Running) };
+        let hides_version = match condition {
+            Condition::Running => is_unproven,
+            // A canary is woken to prove its version, and must not count as idle before.
+            Condition::Stopped if intent.sleeps() => {
+                intent.sleep.order.is_some_and(|(_, order)| order == Order::Wake) || reconcile::undone_class_change(intent, seen).is_some()
+            }
+            _ => observed == Some(ObservedPhase::Running),
+        };
         // The first `Running` in a target rules the automatic return out. A tenant that was stopped first starts in its soak time.
         let starts_late = intent.is_at(Side::Target, Stage::Soak) && accepted.is_some_and(|it| it.observed != Some(ObservedPhase::Running));
         let is_starting = starts_late || intent.is_at(Side::Target, Stage::Activate);
@@ -75,7 +85,7 @@ impl TenantReport {
             seen: ObservedFacts { id: intent.id, epoch: newer_epoch.unwrap_or(intent.epoch), volumes: volumes(intent, seen), trouble },
             observed,
             class_digest: if hides_version { String::new() } else { (*class_digest).to_owned() },
-            is_scaled_to_zero: seen.is_scaled_to_zero && *condition == Condition::Running,
+            is_scaled_to_zero: seen.is_scaled_to_zero && *condition == Condition::Running || intent.sleeps() && *condition == Condition::Stopped,
             short_volumes: seen.short_volumes.clone(),
         }
     }
@@ -218,7 +228,10 @@ fn trouble(status: &TenantStatus<'_>, cluster: &str, accepted: Option<&Trouble>,
     let crash_loop = waits.crash_loops.follow(status, configuration(status), now).map(|why| (TroubleKind::Waits, why));
     let restart = crash_loop.or(waits.follow_readiness(status, accepted, now));
     let trouble = match &status.condition {
-        Condition::Running => restart.or_else(|| status.seen.warning.clone().map(|why| (TroubleKind::Warning, why))),
+        Condition::Running => {
+            let stays_awake = || status.sleep_obstacle.map(|why| format!("it cannot sleep: {why}"));
+            restart.or_else(|| status.seen.warning.clone().or_else(stays_awake).map(|why| (TroubleKind::Warning, why)))
+        }
         // Without this warning, a roll-out could give a hibernated tenant an older version than its data has.
         Condition::Stopped if status.intent.copy.as_ref().is_none_or(|copy| (copy.side, copy.stage) == (Side::Target, Stage::Soak)) => {
             reconcile::undone_class_change(status.intent, status.seen).map(|why| (TroubleKind::Warning, why))
@@ -230,6 +243,8 @@ fn trouble(status: &TenantStatus<'_>, cluster: &str, accepted: Option<&Trouble>,
         }
         // The source keeps its volumes only if the placement service learns of a failing start before the tenant is stopped again.
         Condition::Progressing(why) if has_crashed_in_target(status) => Some(waits.paced(id, (TroubleKind::Waits, why), accepted, now)),
+        // Otherwise every sleep would add events to the log.
+        Condition::Progressing(_) if status.intent.sleep.decided != Decided::Awake && now.since(waits.get(id, now).since) < USUAL_STOP => None,
         Condition::Progressing(why) => waits.waiting(id, why, accepted, now),
         Condition::Late(why) => Some(waits.paced(id, (TroubleKind::Blocked, why), accepted, now)),
         Condition::VolumeLost(_) if status.intent.restore.has_unlisted_data => Some((

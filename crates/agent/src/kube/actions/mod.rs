@@ -4,7 +4,7 @@
 //! everything that its actions need), `shared_disks` and `reattach` (disks that two clusters reach), `certificates` (keeps their Secrets),
 //! `record` (what was created), `hooks`, `operators` (their resources and claims), `prune` (deletes objects that are no longer rendered),
 //! `failed_steps` and `exec` (the steps of a stop),
-//! `diff` (what `put` would change), `jobs`, `before_stop` (ceded values that a stop overwrites), `stop`, `successors`, `put` (a part's
+//! `diff` (what `put` would change), `jobs`, `before_stop` (ceded values that a stop overwrites), `stop`, `successors`, `start_order`, `put` (a part's
 //! objects), `namespace`, `first_mount`, `given_secrets`, `secrets`, `volumes`, `receive` (from another cluster), `ceded` (values that move
 //! with a tenant), `unchangeable`, `created_secrets`, `kept_secrets`, `hand_over` (to another cluster), and this module (which method
 //! carries out an action).
@@ -27,6 +27,7 @@ mod jobs;
 mod before_stop;
 mod stop;
 mod successors;
+mod start_order;
 mod put;
 mod namespace;
 mod first_mount;

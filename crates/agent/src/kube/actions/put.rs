@@ -45,7 +45,10 @@ impl TenantWork<'_> {
             self.resume(manifest).await?;
         }
         in_sync &= hook.is_none();
-        for manifest in rendered.part(part).filter(|it| hook.as_ref().is_none_or(|hook| !hook.held.contains(&it.id))) {
+        let order = if part == Part::Workloads && hook.is_none() { self.start_order(rendered) } else { Vec::new() };
+        let in_order = rendered.part(part).filter(|it| order.iter().all(|later| later.id != it.id)).chain(order.iter().copied());
+        for manifest in in_order.filter(|it| hook.as_ref().is_none_or(|hook| !hook.held.contains(&it.id))) {
+            self.await_turn(rendered, &order, manifest).await;
             if let Some(why) = self.early_switch(rendered, manifest) {
                 held = Some(why);
                 continue;

@@ -57,7 +57,7 @@ impl<'a> TenantWork<'a> {
         self.read_namespace(|_, ns| Some(ns.record.as_ref()?.stopping.clone())).unwrap_or_default()
     }
 
-    pub(super) fn namespace_uid(&self) -> Option<String> {
+    pub(crate) fn namespace_uid(&self) -> Option<String> {
         self.read_namespace(|_, ns| Some(ns.object.as_ref()?.live.uid.to_string()))
     }
 

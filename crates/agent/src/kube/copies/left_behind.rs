@@ -23,6 +23,7 @@ use crate::copier::killed_note;
 use crate::interpreter::Failed;
 use crate::kube::actions::TenantWork;
 use crate::kube::adopted::moves_with_namespace;
+use crate::kube::gates::SLICE_MANAGER;
 use crate::kube::object::managed_fields::MANAGER;
 use crate::kube::record::Record;
 
@@ -135,7 +136,7 @@ pub(super) fn given_addresses(slices: &[ObjectMeta]) -> Option<String> {
     let label = |slice: &ObjectMeta, name: &str| slice.labels.as_ref()?.get(name).cloned();
     let given = slices
         .iter()
-        .filter(|it| label(it, "endpointslice.kubernetes.io/managed-by").as_deref() != Some("endpointslice-controller.k8s.io"));
+        .filter(|it| !matches!(label(it, "endpointslice.kubernetes.io/managed-by").as_deref(), Some("endpointslice-controller.k8s.io" | SLICE_MANAGER)));
     let services: BTreeSet<String> = given.filter_map(|it| Some(format!("Service/{}", label(it, "kubernetes.io/service-name")?))).collect();
     Some(format!("Endpoints and EndpointSlices that others have created are not copied: those of {}", first_of(&Vec::from_iter(services))?))
 }

@@ -17,20 +17,25 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(3);
 /// A gate faces the internet, so the agent does not trust the length of its answers.
 const MAX_ANSWER_BYTES: u64 = 4 << 10;
 
-trait Stream: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
+pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Stream for T {}
+
+/// Connects to the port at which a gate takes orders.
+pub(super) async fn open(pods: &Api<Pod>, name: &str) -> Result<Box<dyn Stream>, Failed> {
+        let forwarded = tokio::time::timeout(ANSWER_WITHIN, pods.portforward(name, &[GATE_CONTROL_PORT])).await;
+        let mut forwarder = forwarded.map_err(|_| errors::retry(format!("Pod/{name} does not answer")))?.map_err(|error| {
+            errors::retry(format!("Pod/{name} takes no orders ({error}); if the agent lacks a right, run `roadstead join --apply` again"))
+        })?;
+        let stream = forwarder.take_stream(GATE_CONTROL_PORT).ok_or_else(|| errors::retry(format!("Pod/{name} has no port for orders")))?;
+Ok(Box::new(stream))
+}
 
 /// A connection to a gate. The gate ends a hold some time after this value is dropped.
 pub(super) struct Control(BufReader<Box<dyn Stream>>);
 
 impl Control {
     pub(super) async fn connect(pods: &Api<Pod>, name: &str) -> Result<Self, Failed> {
-        let forwarded = tokio::time::timeout(ANSWER_WITHIN, pods.portforward(name, &[GATE_CONTROL_PORT])).await;
-        let mut forwarder = forwarded.map_err(|_| errors::retry(format!("Pod/{name} does not answer")))?.map_err(|error| {
-            errors::retry(format!("Pod/{name} takes no orders ({error}); if the agent lacks a right, run `roadstead join --apply` again"))
-        })?;
-        let stream = forwarder.take_stream(GATE_CONTROL_PORT).ok_or_else(|| errors::retry(format!("Pod/{name} has no port for orders")))?;
-        Ok(Self(BufReader::new(Box::new(stream))))
+        Ok(Self(BufReader::new(open(pods, name).await?)))
     }
 
     pub(super) async fn call(&mut self, call: &Call) -> Result<Status, Failed> {

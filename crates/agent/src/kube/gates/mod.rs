@@ -1,12 +1,13 @@
 //! Lets a tenant's requests wait while a move or an update stops its pods. A gate stands in for the pods behind its Services meanwhile.
 //!
 //! Modules in reading order: `control` (orders for a gate), `objects` (its objects, and the Service), `wish` (what is wanted of it), `ports`
-//! (its rules for open ports), `task` (looks after one gate), this module (all gates of the cluster).
+//! (its rules for open ports), `shared` (the gate of all sleepers), `task` (looks after one tenant's gates), this module (all gates of the cluster).
 
 mod control;
 mod objects;
 mod wish;
 mod ports;
+mod shared;
 mod task;
 
 use std::collections::BTreeMap;
@@ -21,11 +22,19 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
+pub use self::shared::PORTS as SHARED_PORTS;
+pub(super) use self::shared::SLICE_MANAGER;
+use self::shared::SharedGate;
 use self::task::Task;
 use self::wish::{DRAINED_WITHIN, Progress, Restart, Stop, Wish, plan_of};
 use super::actions::Writer;
 use super::errors;
+use super::object::forwarder::shared_gate_policy;
+use super::store::NamespaceState;
 use crate::interpreter::{ClusterFacts, DesiredTenant, Failed};
+
+/// The shared gate confirms a hold within a moment.
+const QUIET_WITHIN: std::time::Duration = std::time::Duration::from_secs(5);
 
 /// The task of one gate. Dropping this value aborts the task.
 struct Running {
@@ -46,6 +55,7 @@ pub(super) struct Gates {
     facts: watch::Receiver<Option<ClusterFacts>>,
     key: watch::Sender<Option<ClusterKey>>,
     tasks: Mutex<BTreeMap<TenantId, Running>>,
+    shared: Arc<SharedGate>,
     /// The digest of each rendering whose apply has failed while requests were held. Its retries hold nothing: each would cut streams in vain.
     failed_updates: Mutex<BTreeMap<TenantId, String>>,
 }
@@ -70,7 +80,7 @@ impl Drop for Stopping {
 
 impl Gates {
     pub(super) fn new(writer: Arc<Writer>, facts: watch::Receiver<Option<ClusterFacts>>) -> Self {
-        Self { writer, facts, key: watch::Sender::new(None), tasks: Mutex::default(), failed_updates: Mutex::default() }
+        Self { shared: Arc::new(SharedGate::new(writer.clone())), writer, facts, key: watch::Sender::new(None), tasks: Mutex::default(), failed_updates: Mutex::default() }
     }
 
     /// Sets the key from which the keys of links are derived.
@@ -83,20 +93,39 @@ impl Gates {
         let (mut tasks, cluster) = (self.tasks(), self.writer.store.read());
         self.failed_updates().retain(|id, digest| tenants.get(id).and_then(digest_of).as_ref() == Some(digest));
         let config_maps = cluster.kind_of("v1", "ConfigMap");
-        let has_gate = |id: &TenantId| {
-            let mut namespaces = cluster.by_tenant.get(id).into_iter().flatten().filter_map(|name| cluster.namespaces.get(name));
-            namespaces.any(|ns| config_maps.and_then(|kind| ns.objects.get(&kind)).is_some_and(|maps| maps.contains_key(GATE)))
+        let namespaces = |id: &TenantId| cluster.by_tenant.get(id).into_iter().flatten().filter_map(|name| cluster.namespaces.get(name));
+        let has_gate = |id: &TenantId| namespaces(id).any(|ns| config_maps.and_then(|kind| ns.objects.get(&kind)).is_some_and(|maps| maps.contains_key(GATE)));
+        let policy = shared_gate_policy();
+        let has_policy = |ns: &NamespaceState| cluster.object(ns, &policy).is_some();
+        let shares = |id: &TenantId| tenants[id].sleep().is_some() || namespaces(id).any(has_policy);
+        // Tenants that the intent does not name need the shared gate too.
+        if !self.shared.is_started() && cluster.namespaces.values().any(has_policy) {
+            self.shared.start();
+        }
+        let is_idle = |task: &Running| {
+            let progress = task.progress.borrow();
+            progress.is_removed && !progress.is_shared && task.wish.borrow().job().is_none()
         };
-        let is_idle = |task: &Running| task.progress.borrow().is_removed && task.wish.borrow().job().is_none();
-        tasks.retain(|id, task| tenants.contains_key(id) && (!is_idle(task) || has_gate(id)));
+        tasks.retain(|id, task| tenants.contains_key(id) && (!is_idle(task) || has_gate(id) || shares(id)));
         for (id, tenant) in tenants {
             if let Some(task) = tasks.get(id) {
                 task.wish.send_if_modified(|wish| !is_same(&wish.follow(tenant.clone()), tenant));
             } else if needs_gate(tenant) || has_gate(id) {
                 // The last agent may have held requests for an update.
-                tasks.insert(*id, self.start(tenant, has_gate(id).then_some(Restart::Release)));
+                tasks.insert(*id, self.start(tenant, has_gate(id).then_some(Restart::Release), false));
+            } else if shares(id) {
+                tasks.insert(*id, self.start(tenant, None, true));
             }
         }
+    }
+
+    /// See [`crate::interpreter::Interpreter::take_use`].
+    pub(super) fn take_use(&self, id: TenantId) -> (bool, GateState) {
+        (self.shared.take_use(id), self.tasks().get(&id).map_or(GateState::Starting, |task| task.progress.borrow().sight.clone()))
+    }
+
+    pub(super) fn requests(&self) -> watch::Receiver<()> {
+        self.shared.requests()
     }
 
     /// Whether the gate in this cluster is ready for the stop of a moving tenant.
@@ -109,12 +138,16 @@ impl Gates {
         }
     }
 
-    /// Waits until the requests of a tenant that a move stops are held, and those in flight have ended.
+    /// Waits until the requests of a tenant that moves or falls asleep are held, and those in flight have ended.
     ///
     /// # Errors
-    /// The move was aborted meanwhile, so the tenant must not be stopped.
+    /// The move was aborted meanwhile, or the tenant has got a request, so the tenant must not be stopped.
     pub(super) async fn drain(&self, tenant: &DesiredTenant) -> Result<Option<Stopping>, Failed> {
         let channels = self.tasks().get(&tenant.intent.id).map(|task| (task.wish.clone(), task.progress.clone()));
+        if tenant.intent.sleeps() {
+            let (wish, progress) = channels.ok_or_else(|| errors::retry("it has no gate"))?;
+            return until_quiet(wish, progress).await.map(Some);
+        }
         let is_held = gate_job(&tenant.intent) == Some(GateJob::Hold) && plan_of(tenant).is_some();
         let Some((wish, progress)) = channels.filter(|_| is_held) else { return Ok(None) };
         let (mut wishes, is_outdated) = (wish.subscribe(), |wish: &Wish| wish.tenant.intent.epoch != tenant.intent.epoch);
@@ -133,7 +166,8 @@ impl Gates {
 
     /// Whether an update that restarts the tenant's only pod should hold its requests.
     pub(super) fn holds_update(&self, tenant: &DesiredTenant) -> bool {
-        wish::may_restart(tenant) && !self.failed_updates().contains_key(&tenant.intent.id)
+        let is_dormant = self.tasks().get(&tenant.intent.id).is_some_and(|task| task.progress.borrow().is_dormant);
+        wish::may_restart(tenant) && !is_dormant && !self.failed_updates().contains_key(&tenant.intent.id)
     }
 
     pub(super) fn record_update(&self, tenant: &DesiredTenant, has_failed: bool) {
@@ -158,7 +192,7 @@ impl Gates {
     pub(super) async fn hold_for_restart(&self, tenant: &DesiredTenant) -> Option<Held> {
         let (wish, progress) = {
             let mut tasks = self.tasks();
-            let task = tasks.entry(tenant.intent.id).or_insert_with(|| self.start(tenant, None));
+            let task = tasks.entry(tenant.intent.id).or_insert_with(|| self.start(tenant, None, false));
             let step = if task.progress.borrow().state == GateState::Starting { Restart::Enter } else { Restart::Hold };
             task.wish.send_modify(|wish| wish.restart = Some((step, Instant::now())));
             (step == Restart::Hold).then(|| (task.wish.clone(), task.progress.clone()))?
@@ -172,11 +206,11 @@ impl Gates {
         }
     }
 
-    fn start(&self, tenant: &DesiredTenant, restart: Option<Restart>) -> Running {
+    fn start(&self, tenant: &DesiredTenant, restart: Option<Restart>, is_removed: bool) -> Running {
         let restart = restart.filter(|_| wish::may_restart(tenant)).map(|step| (step, Instant::now()));
         let (wish, (sender, progress)) =
-            (watch::Sender::new(Wish { tenant: tenant.clone(), restart, stop: Stop::NotBegun }), watch::channel(Progress::default()));
-        let handle = tokio::spawn(Task::new(self.writer.clone(), self.facts.clone(), self.key.subscribe(), wish.clone(), sender).run());
+            (watch::Sender::new(Wish { tenant: tenant.clone(), restart, stop: Stop::NotBegun }), watch::channel(Progress { is_removed, ..Progress::default() }));
+        let handle = tokio::spawn(Task::new(self.writer.clone(), self.shared.clone(), self.facts.clone(), self.key.subscribe(), wish.clone(), sender).run());
         Running { wish, progress, handle }
     }
 
@@ -192,6 +226,22 @@ impl Gates {
 fn needs_gate(tenant: &DesiredTenant) -> bool {
     let has_job = gate_job(&tenant.intent).is_some_and(|job| job != GateJob::Release);
     (has_job || !tenant.intent.links.from.is_empty()) && plan_of(tenant).is_some()
+}
+
+async fn until_quiet(wish: watch::Sender<Wish>, mut progress: watch::Receiver<Progress>) -> Result<Stopping, Failed> {
+    let mut wishes = wish.subscribe();
+    let is_quiet = tokio::select! {
+        _ = async { wishes.wait_for(|wish| !wish.tenant.intent.sleeps()).await.map(drop) } => false,
+        is_quiet = async { progress.wait_for(|progress| progress.may_fall_asleep).await.is_ok() } => is_quiet,
+        () = tokio::time::sleep(QUIET_WITHIN) => false,
+    };
+    // One step, so that the gate's task sees either a wake that prevents the stop, or the stop.
+    let has_begun = wish.send_if_modified(|wish| {
+        let begins = is_quiet && wish.tenant.intent.sleeps();
+        wish.stop = if begins { Stop::Begun } else { wish.stop };
+        begins
+    });
+    if has_begun { Ok(Stopping(wish)) } else { Err(errors::retry("the shared gate has not confirmed that it is idle")) }
 }
 
 async fn until_drained(mut progress: watch::Receiver<Progress>, tenant: &DesiredTenant) {

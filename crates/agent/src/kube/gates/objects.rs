@@ -2,24 +2,26 @@
 //!
 //! The objects are not in the tenant's record. The ConfigMap is created first and deleted last, so a restarted agent finds every gate by it.
 
+use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
 use kube::api::ListParams;
-use roadstead_class::{FORWARDER, GATE, GATE_LABEL, GATE_ORDER, GATE_ORIGIN, GatePlan, Manifest, ObjectId, TENANT_LABEL, scales};
+use roadstead_class::{FORWARDER, GATE, GATE_LABEL, GATE_ORDER, GATE_ORIGIN, GatePlan, Manifest, ObjectId, SHARED_GATE, TENANT_LABEL, scales};
 use roadstead_core::model::Role;
 use roadstead_core::model::migration::{Side, Stage};
 use roadstead_core::reconcile::{NamespaceSeen, Part};
 use roadstead_gate::{Call, PortRules};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::wish::plan_of;
 use crate::interpreter::Failed;
 use crate::kube::actions::TenantWork;
 use crate::kube::errors;
-use crate::kube::object::forwarder::gate_deployment;
+use crate::kube::object::forwarder::{gate_deployment, shared_gate_policy};
 use crate::kube::object::managed_fields::MANAGER;
 use crate::kube::object::pods::SlimPod;
 use crate::kube::observe::differences::{body_to_apply, check_object};
@@ -61,7 +63,7 @@ impl TenantWork<'_> {
             let ns = cluster.namespaces.get(&self.namespace);
             match (observe_namespace(ns, intent.id), ns.and_then(|ns| ns.object.as_ref())) {
                 (NamespaceSeen::Ours(epoch), Some(object)) if epoch == intent.epoch => {
-                    intent.role.is_receiver() && !object.receiving || intent.role == Role::Run && object.handed_over == Some(epoch)
+                    intent.role.is_receiver() && !object.receiving || intent.should_run() && object.handed_over == Some(epoch)
                 }
                 (NamespaceSeen::Ours(epoch), _) => epoch > intent.epoch,
                 (NamespaceSeen::Foreign(_), _) => true,
@@ -161,23 +163,56 @@ impl TenantWork<'_> {
         plan.is_some_and(|plan| self.live(&forwarder).is_some() && !is_rendered() && !self.gated_services().contains(&plan.services[0].id))
     }
 
-    /// Leads a Service to the gate. In the target of a move, this creates the Service.
-    pub(super) async fn lead_to_gate(&self, id: &ObjectId) -> Result<(), Failed> {
-        let rendered = self.rendered()?;
-        let body = self.read_namespace(|cluster, ns| {
-            let manifest = rendered.part(Part::Workloads).find(|manifest| manifest.id == *id)?;
-            let is_current = || {
-                cluster.object(ns, id).is_some_and(|live| {
-                    gated::target(&live.managed.to_value()) == gated::target(&manifest.body)
-                        || check_object(cluster, ns, manifest, rendered, live).is_ok()
-                })
-            };
-            // An update decides itself when a Service gets other pods or ports. Its labels may change early, because the update waits for the gate.
-            (self.desired.intent.role != Role::Run || is_current()).then(|| body_to_apply(cluster, ns, rendered, manifest))
+    pub(super) fn shared_services(&self) -> Vec<ObjectId> {
+        self.read_namespace(|cluster, ns| Some(gated::services(cluster, ns, |live| live.leads_to_shared_gate))).unwrap_or_default()
+    }
+
+    /// Whether the tenant may have objects for the shared gate.
+    pub(super) fn has_shared_gate(&self) -> bool {
+        self.read_namespace(|cluster, ns| cluster.object(ns, &shared_gate_policy()).map(drop)).is_some()
+    }
+
+    /// The addresses of the tenant's pods, sorted.
+    pub(super) fn own_addresses(&self) -> Vec<IpAddr> {
+        let all = self.read_namespace(|_, ns| {
+            let pods = ns.pods.values().filter(|pod| !pod.ended && !pod.is_named_holder);
+            Some(pods.flat_map(|pod| pod.addresses.iter().copied()).collect::<BTreeSet<_>>())
         });
+        all.into_iter().flatten().collect()
+    }
+
+    /// Whether a Service leads to the pods and ports that are rendered. Its labels may differ, because an update waits for the gate.
+    pub(super) fn is_service_current(&self, id: &ObjectId) -> bool {
+        let is_current = self.read_namespace(|cluster, ns| {
+            let (rendered, live) = (self.rendered().ok()?, cluster.object(ns, id)?);
+            let manifest = rendered.part(Part::Workloads).find(|manifest| manifest.id == *id)?;
+            let has_target = gated::target(&live.managed.to_value()) == gated::target(&manifest.body);
+            Some(has_target || check_object(cluster, ns, manifest, rendered, live).is_ok())
+        });
+        is_current == Some(true)
+    }
+
+    /// Leads a Service to the tenant's own gate. In the target of a move, this creates the Service.
+    pub(super) async fn lead_to_gate(&self, id: &ObjectId) -> Result<(), Failed> {
+        self.writer.apply(id, &self.namespace, &self.gated_body(id)?, MANAGER).await.map(drop)
+    }
+
+    /// Leaves a Service with the endpoints of the agent's slices.
+    pub(super) async fn lead_to_shared_gate(&self, id: &ObjectId) -> Result<(), Failed> {
+        let mut body = self.gated_body(id)?;
+        body["spec"]["selector"][GATE_LABEL] = json!(SHARED_GATE);
+        self.writer.apply(id, &self.namespace, &body, MANAGER).await.map(drop)
+    }
+
+    fn gated_body(&self, id: &ObjectId) -> Result<Value, Failed> {
+        let rendered = self.rendered()?;
+        // An update decides itself when a Service gets other pods or ports.
+        let manifest = rendered.part(Part::Workloads).find(|it| it.id == *id);
+        let manifest = manifest.filter(|_| self.desired.intent.role != Role::Run || self.is_service_current(id));
+        let body = self.read_namespace(|cluster, ns| Some(body_to_apply(cluster, ns, rendered, manifest?)));
         let mut body = body.ok_or_else(|| errors::retry(format!("{id} is being changed")))?;
         rendered.lead_to_gate(&mut body);
-        self.writer.apply(id, &self.namespace, &body, MANAGER).await.map(drop)
+        Ok(body)
     }
 
     /// Leads a Service to the pods again that the gate has served.
@@ -209,15 +244,26 @@ impl TenantWork<'_> {
             return Ok(false);
         }
         let policy = ObjectId { api_version: "networking.k8s.io/v1".to_owned(), kind: "NetworkPolicy".to_owned(), name: GATE.to_owned() };
-        let origins = self.read_namespace(|cluster, ns| {
-            let names = ns.objects.get(&cluster.kind_of("v1", "Service")?)?.keys().filter(|name| name.starts_with(GATE_ORIGIN));
-            Some(names.map(|name| core_object("Service", name)).collect::<Vec<_>>())
-        });
+        let origins = if self.has_shared_gate() { Vec::new() } else { self.origins() };
         let secret = self.rendered().is_ok_and(|rendered| !renders_secret(rendered, GATE)).then(|| core_object("Secret", GATE));
-        for id in origins.into_iter().flatten().chain(secret).chain([policy, core_object("ConfigMap", GATE)]) {
+        for id in origins.into_iter().chain(secret).chain([policy, core_object("ConfigMap", GATE)]) {
             self.delete_if_present(&id).await?;
         }
         Ok(true)
+    }
+
+    fn origins(&self) -> Vec<ObjectId> {
+        let all = self.read_namespace(|cluster, ns| Some(gated::services(cluster, ns, |_| true)));
+        all.into_iter().flatten().filter(|id| id.name.starts_with(GATE_ORIGIN)).collect()
+    }
+
+    /// Deletes the tenant's objects for the shared gate, except those that its own gate uses.
+    pub(super) async fn remove_shared_gate(&self) -> Result<(), Failed> {
+        let origins = if self.live(&core_object("ConfigMap", GATE)).is_some() { Vec::new() } else { self.origins() };
+        for id in origins.into_iter().chain([shared_gate_policy()]) {
+            self.delete_if_present(&id).await?;
+        }
+        Ok(())
     }
 
     /// Ends the gate before its namespace is deleted. If Kubernetes finds its pod there, it looks again only after half of the grace period.

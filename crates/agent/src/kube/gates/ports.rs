@@ -30,15 +30,11 @@ impl TenantWork<'_> {
             port: *port,
             clients: clients.iter().filter_map(|block| block.parse().ok()).collect(),
         };
-        let own = self.read_namespace(|_, ns| {
-            let pods = ns.pods.values().filter(|pod| is_entered && !pod.ended && !pod.is_named_holder);
-            Some(pods.flat_map(|pod| pod.addresses.iter().copied()).collect())
-        });
         Some(PortRules {
             open: plan.open_ports.iter().map(open).collect(),
             to: intent.links.to.as_ref().and_then(|to| link(to, true)),
             from: intent.links.from.iter().filter_map(|from| link(from, false)).collect(),
-            own: own.unwrap_or_default(),
+            own: if is_entered { self.own_addresses() } else { Vec::new() },
         })
     }
 }

@@ -35,7 +35,7 @@ pub(super) struct Wish {
     pub(super) stop: Stop,
 }
 
-/// The work of a worker that stops a tenant for a move.
+/// The work of a worker that stops a tenant for a move or for its sleep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stop {
     NotBegun,
@@ -118,11 +118,19 @@ pub(super) struct Progress {
     pub(super) delays_update: bool,
     /// Whether no object of the gate is left.
     pub(super) is_removed: bool,
+    /// Whether the tenant has objects for the shared gate.
+    pub(super) is_shared: bool,
+    /// Whether a gate sees all clients of a tenant that may sleep.
+    pub(super) sight: GateState,
+    /// Whether the requests are held because the tenant sleeps, or has not started since.
+    pub(super) is_dormant: bool,
+    /// Whether the pods of a sleeping tenant may end: its requests are held, and none has come.
+    pub(super) may_fall_asleep: bool,
 }
 
 impl Default for Progress {
     fn default() -> Self {
-        Self { state: GateState::Starting, may_stop_in: None, delays_update: false, is_removed: false }
+        Self { state: GateState::Starting, may_stop_in: None, delays_update: false, is_removed: false, is_shared: false, sight: GateState::Starting, is_dormant: false, may_fall_asleep: false }
     }
 }
 

@@ -2,7 +2,7 @@
 //! images. A pod that mounts a claim always keeps the tenant from counting as stopped.
 
 use k8s_openapi::api::core::v1::{Container, Pod, PodSpec};
-use roadstead_class::{FORWARDER, GATE, ObjectId, SOLVER_LABEL};
+use roadstead_class::{FORWARDER, GATE, ObjectId, SHARED_GATE_POLICY, SOLVER_LABEL};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -16,6 +16,10 @@ pub(crate) const PULL_ONLY: &str = "/roadstead-pulls-this-image-only";
 
 pub(crate) fn gate_deployment() -> ObjectId {
     ObjectId { api_version: "apps/v1".to_owned(), kind: "Deployment".to_owned(), name: GATE.to_owned() }
+}
+
+pub(crate) fn shared_gate_policy() -> ObjectId {
+    ObjectId { api_version: "networking.k8s.io/v1".to_owned(), kind: "NetworkPolicy".to_owned(), name: SHARED_GATE_POLICY.to_owned() }
 }
 
 /// Whether a pod is one of these.

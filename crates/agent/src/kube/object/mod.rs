@@ -18,7 +18,7 @@ pub(crate) mod strategy;
 pub(crate) mod claim_size;
 
 use kube::api::DynamicObject;
-use roadstead_class::{EPOCH_LABEL, GATE_LABEL, TENANT_LABEL, pod_size, scales};
+use roadstead_class::{EPOCH_LABEL, GATE_LABEL, SHARED_GATE, TENANT_LABEL, pod_size, scales};
 use roadstead_core::model::{Epoch, PodSize, TenantId};
 use serde_json::Value;
 
@@ -79,6 +79,8 @@ pub(crate) struct LiveObject {
     pub(crate) is_replacing_pods: bool,
     /// Whether a Service selects the tenant's gate instead of the tenant's pods.
     pub(crate) leads_to_gate: bool,
+    /// Whether that gate is the one that sleepers share.
+    pub(crate) leads_to_shared_gate: bool,
     /// Whether the pods of a workload prefer the node of their holder.
     pub(crate) prefers_holder: bool,
     /// The value of [`READ_BY_ANNOTATION`].
@@ -179,6 +181,7 @@ impl LiveObject {
             has_other_strategy: rolling_update::has_other_strategy(&kind.kind, &live),
             is_replacing_pods: ready::is_replacing_pods(&kind.kind, &live),
             leads_to_gate: kind.kind == "Service" && live["spec"]["selector"][GATE_LABEL].is_string(),
+            leads_to_shared_gate: kind.kind == "Service" && live["spec"]["selector"][GATE_LABEL] == SHARED_GATE,
             prefers_holder: holder_node::is_preferred(&live),
             read_by: live["metadata"]["annotations"][READ_BY_ANNOTATION].as_str().map(Box::from),
             extra,

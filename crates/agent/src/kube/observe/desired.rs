@@ -4,7 +4,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use roadstead_class::{FORWARDER, FORWARDER_REQUEST, GATE, Manifest, Rendered};
+use roadstead_class::{FORWARDER, FORWARDER_REQUEST, GATE, GATE_LABEL, Manifest, Rendered, SHARED_GATE};
 use roadstead_core::reconcile::Part;
 use serde_json::{Value, json};
 
@@ -14,7 +14,7 @@ use super::{old_pods, quota_fit};
 use crate::kube::copies::room::Room;
 use crate::kube::object::claim_size::ClaimSize;
 use crate::kube::object::compare::nano;
-use crate::kube::object::forwarder::gate_deployment;
+use crate::kube::object::forwarder::{gate_deployment, shared_gate_policy};
 use crate::kube::object::{Extra, LiveObject};
 use crate::kube::record::core_object;
 use crate::kube::store::{ClusterState, NamespaceState};
@@ -58,9 +58,13 @@ fn routed_body<'a>(cluster: &ClusterState, ns: &NamespaceState, rendered: &'a Re
         keep_open_for_service(&mut body, cluster, ns, rendered, manifest);
     }
     // `gates` leads the Service to the gate and back. Without a gate, the Service is repaired.
-    let is_gated = manifest.id.kind == "Service" && cluster.object(ns, &manifest.id).is_some_and(|live| live.leads_to_gate);
-    if is_gated && cluster.object(ns, &gate_deployment()).is_some() {
+    if let Some(live) = (manifest.id.kind == "Service").then(|| cluster.object(ns, &manifest.id)).flatten().filter(|live| live.leads_to_gate)
+        && cluster.object(ns, &if live.leads_to_shared_gate { shared_gate_policy() } else { gate_deployment() }).is_some()
+    {
         rendered.lead_to_gate(body.to_mut());
+        if live.leads_to_shared_gate {
+            body.to_mut()["spec"]["selector"][GATE_LABEL] = json!(SHARED_GATE);
+        }
     }
     if matches!(manifest.id.kind.as_str(), "Ingress" | "HTTPRoute") {
         keep_backend(&mut body, cluster, ns, rendered, &manifest.id);

@@ -5,14 +5,19 @@ use std::collections::BTreeSet;
 use roadstead_class::{GATE_ORIGIN, ObjectId, Rendered, lead_to_origin, origin_of};
 use serde_json::Value;
 
+use crate::kube::object::LiveObject;
 use crate::kube::object::forwarder::gate_deployment;
 use crate::kube::record::core_object;
 use crate::kube::store::{ClusterState, NamespaceState};
 
-/// The Services that select the gate.
+/// The Services that select the tenant's own gate.
 pub(crate) fn gated_services(cluster: &ClusterState, ns: &NamespaceState) -> Vec<ObjectId> {
+    services(cluster, ns, |live| live.leads_to_gate && !live.leads_to_shared_gate)
+}
+
+pub(crate) fn services(cluster: &ClusterState, ns: &NamespaceState, is_wanted: impl Fn(&LiveObject) -> bool) -> Vec<ObjectId> {
     let services = cluster.kind_of("v1", "Service").and_then(|kind| ns.objects.get(&kind)).into_iter().flatten();
-    services.filter(|(_, live)| live.leads_to_gate).map(|(name, _)| core_object("Service", name)).collect()
+    services.filter(|(_, live)| is_wanted(live)).map(|(name, _)| core_object("Service", name)).collect()
 }
 
 pub(crate) fn has_gate(cluster: &ClusterState, ns: &NamespaceState) -> bool {
@@ -49,5 +54,5 @@ pub(crate) fn is_gate_outdated(cluster: &ClusterState, ns: &NamespaceState, rend
         let origin = &plan.services.iter().find(|service| service.id == *id)?.origin;
         plan.objects.iter().find(|object| object.id.name == *origin).map(|new| target(&new.body))
     };
-    gated_services(cluster, ns).iter().any(|id| origin(cluster, ns, &id.name).is_some_and(|old| planned(id) != Some(target(&old))))
+    services(cluster, ns, |live| live.leads_to_gate).iter().any(|id| origin(cluster, ns, &id.name).is_some_and(|old| planned(id) != Some(target(&old))))
 }

@@ -91,7 +91,7 @@ impl Comparison<'_> {
         if let Some(what) = found.first.as_ref().filter(|_| matched_before && !is_starting(self.cluster, self.ns, desired, rendered)) {
             return PartSeen::Blocked(format!("changed by hand, and not repaired (--on-drift report): {what}"));
         }
-        if found.existing == 0 && wanted > 0 || wanted == 0 && part == Part::Routes && desired.intent.role != Role::Run {
+        if found.existing == 0 && wanted > 0 || wanted == 0 && part == Part::Routes && !desired.intent.should_run() {
             return if has_stale { PartSeen::Differs } else { PartSeen::Missing };
         }
         // Commands that were run to stop the tenant must be undone, even if no workload was scaled down yet.

@@ -145,7 +145,7 @@ impl NamespaceState {
 
 /// Inputs of a comparison: the rendering's digest, whether the tenant should run, its known volumes, the namespace's `changes`, and the
 /// cluster's `shared_changes`.
-pub(crate) type CacheKey = (String, bool, Box<[Option<VolumeUid>]>, u64, u64);
+pub(crate) type CacheKey = (String, (bool, bool), Box<[Option<VolumeUid>]>, u64, u64);
 
 /// Identifies a tenant's desired objects: the hash of the rendering, the epoch, and the hash of the quota, which the agent may raise.
 pub(crate) type DesiredKey = (u64, Epoch, u64);

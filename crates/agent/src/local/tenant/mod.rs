@@ -15,7 +15,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
-use roadstead_class::{LocalProcess, Rendered, SecretPlan, SecretSource};
+use roadstead_class::{LocalProcess, Rendered, SecretPlan, SecretSource, first_name};
 use roadstead_core::model::intent::TenantIntent;
 
 use super::process::{Health, Process, Program};
@@ -168,7 +168,8 @@ impl Tenant {
             })
         };
         let mut env: BTreeMap<String, String> = process.env.iter().map(|(key, value)| (key.clone(), insert_paths(value))).collect();
-        env.insert("ROADSTEAD_TENANT".to_owned(), intent.name.to_string());
+        // A new name would restart the processes of a spare when it is taken.
+        env.insert("ROADSTEAD_TENANT".to_owned(), first_name(intent).to_string());
         env.insert("ROADSTEAD_SECRETS".to_owned(), self.folder.join("secrets").display().to_string());
         Program { run: process.run.iter().map(insert_paths).collect(), env, secrets, listens: process.listens }
     }

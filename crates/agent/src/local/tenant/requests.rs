@@ -32,7 +32,7 @@ impl Tenant {
         let listens = desired.rendered.as_ref().is_ok_and(|rendered| rendered.local.values().any(|process| process.listens));
         let is_switching =
             intent.copy.as_ref().is_some_and(|copy| matches!(copy.stage, Stage::Quiesce | Stage::FinalCopy | Stage::Activate));
-        (listens && intent.role != Role::Absent).then_some(if intent.role == Role::Run || is_switching { Wish::Hold } else { Wish::Refuse })
+        (listens && intent.role != Role::Absent).then_some(if intent.should_run() || is_switching { Wish::Hold } else { Wish::Refuse })
     }
 
     /// Whether an action would end a process.

@@ -41,12 +41,13 @@ fn tenant(id: u64) -> TenantIntent {
 }
 
 fn status<'a>(intent: &'a TenantIntent, seen: &'a TenantSeen, condition: &Condition) -> TenantStatus<'a> {
-    TenantStatus { intent, seen, condition: condition.clone(), class_digest: "c1a55" }
+    TenantStatus { intent, seen, condition: condition.clone(), class_digest: "c1a55", sleep_obstacle: None }
 }
 
 /// The status of a cluster in which no tenant is worked on.
 fn cluster<'a>(facts: &'a ClusterFacts, intent: &'a [TenantIntent], tenants: Vec<TenantStatus<'a>>) -> ClusterStatus<'a> {
     ClusterStatus {
+        sleep: Vec::new(),
         generation: Revision::default(),
         is_settled: true,
         intent,

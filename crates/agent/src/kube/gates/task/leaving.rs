@@ -63,26 +63,32 @@ impl Task {
     }
 
     pub(super) async fn remove(&mut self, work: &TenantWork<'_>) -> Result<Duration, Failed> {
-        let role = work.desired.intent.role;
+        let (role, runs, is_dormant) = (work.desired.intent.role, work.desired.intent.should_run(), self.sharing.is_dormant);
         self.progress.send_if_modified(|progress| std::mem::replace(&mut progress.state, GateState::Starting) != GateState::Starting);
-        let receives = role == Role::Run && !work.desired.intent.links.from.is_empty();
+        let receives = runs && !work.desired.intent.links.from.is_empty();
         if receives || work.live(&gate_deployment()).is_some() {
-            self.give(work, if role == Role::Run { Order::Pass } else { Order::Refuse }, None).await;
+            let order = if is_dormant { Order::Hold } else if runs { Order::Pass } else { Order::Refuse };
+            self.give(work, order, None).await;
         }
         // The gate ends just before its namespace.
         if role == Role::Absent {
             self.gate.left.get_or_insert_with(Instant::now);
             return Ok(TICKS[2]);
         }
+        // Only a gate can wake the tenant, so this one stays until the shared gate has taken over.
+        if is_dormant && (!work.gated_services().is_empty() || self.gate.answer.is_some_and(|(status, _)| status.held > 0)) {
+            self.gate.left = None;
+            return Ok(TICKS[1]);
+        }
         for service in work.gated_services() {
             work.lead_to_tenant(&service).await?;
             self.gate.left = None;
         }
-        if self.gate.stays.is_none() && self.may_still_get_requests() && role == Role::Run && work.live(&gate_deployment()).is_some() {
+        if self.gate.stays.is_none() && self.may_still_get_requests() && runs && work.live(&gate_deployment()).is_some() {
             return Ok(TICKS[1]);
         }
         let has_sessions = self.gate.answer.map_or(work.has_gate_pod() && work.has_port_rules(), |(status, _)| status.connections > 0);
-        if receives || role == Role::Run && has_sessions {
+        if receives || runs && has_sessions {
             return self.stay(work, receives).await;
         }
         self.gate.stays = None;
@@ -96,7 +102,8 @@ impl Task {
     async fn stay(&mut self, work: &TenantWork<'_>, receives: bool) -> Result<Duration, Failed> {
         let since = *self.gate.stays.get_or_insert_with(Instant::now);
         self.progress.send_if_modified(|progress| std::mem::take(&mut progress.is_removed));
-        self.gate.control = None;
+        // The connections through this gate keep a tenant awake.
+        self.gate.control.take_if(|_| work.desired.sleep().is_none());
         if let Some(plan) = plan_of(work.desired).filter(|_| receives && work.can_have_gate()) {
             return self.put(work, &plan.objects, true).await.map(|()| TICKS[2]);
         }

@@ -2,9 +2,11 @@
 //!
 //! The task keeps nothing that a restarted agent would need. While the tenant runs, the Service leads to the gate only as long as the gate
 //! answers. `readiness` says whether the tenant may be stopped, and `leaving` decides when the gate ends.
+//! `sharing` gives the place of this gate to the shared gate while the tenant may sleep.
 
 mod leaving;
 mod readiness;
+mod sharing;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,14 +14,16 @@ use std::time::Duration;
 use roadstead_class::{GatePlan, Manifest};
 use roadstead_core::model::Role;
 use roadstead_core::reconcile::GateJob;
-use roadstead_gate::{Call, Order, PortRules, Probe, Status};
+use roadstead_gate::{Call, Order, PortRules, Probe, Sleep, Status};
 use roadstead_seal::ClusterKey;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
+use self::sharing::Sharing;
 use super::control::Control;
 use super::objects::Start;
+use super::shared::SharedGate;
 use super::wish::{Progress, Restart, Wish, services_for};
 use crate::interpreter::{ClusterFacts, Failed};
 use crate::kube::actions::{TenantWork, Writer};
@@ -46,11 +50,13 @@ const MAX_ENDS: u32 = 3;
 
 pub(super) struct Task {
     writer: Arc<Writer>,
+    shared: Arc<SharedGate>,
     facts: watch::Receiver<Option<ClusterFacts>>,
     key: watch::Receiver<Option<ClusterKey>>,
     wish: watch::Sender<Wish>,
     progress: watch::Sender<Progress>,
     gate: Known,
+    sharing: Sharing,
 }
 
 /// What the task knows of the present gate.
@@ -92,12 +98,13 @@ struct Known {
 impl Task {
     pub(super) fn new(
         writer: Arc<Writer>,
+        shared: Arc<SharedGate>,
         facts: watch::Receiver<Option<ClusterFacts>>,
         key: watch::Receiver<Option<ClusterKey>>,
         wish: watch::Sender<Wish>,
         progress: watch::Sender<Progress>,
     ) -> Self {
-        Self { writer, facts, key, wish, progress, gate: Known::default() }
+        Self { writer, shared, facts, key, wish, progress, gate: Known::default(), sharing: Sharing::default() }
     }
 
     /// Runs until it is aborted.
@@ -106,11 +113,15 @@ impl Task {
         loop {
             let wish = wishes.borrow_and_update().clone();
             let work = TenantWork::new(&writer, &wish.tenant);
-            let pause = self.step(&work, &wish).await.unwrap_or_else(|error| {
+            self.follow_start(&work, &wish);
+            let mut pause = self.step(&work, &wish).await.unwrap_or_else(|error| {
                 debug!(tenant = %wish.tenant.intent.name, %error, "a change of the gate has failed; trying again");
                 self.judge(&work, Some(error.to_string()));
                 CALL_EVERY
             });
+            if !work.awaits_services() && !work.is_intent_outdated() {
+                pause = pause.min(self.share(&work, &wish).await);
+            }
             let ended = async {
                 match &mut self.gate.control {
                     Some(control) => control.ended().await,
@@ -142,6 +153,7 @@ impl Task {
             return self.forward_while_used(work, plan, order, Duration::from_millis(quiet_time.0)).await;
         }
         let is_in_path = job.is_some_and(|(job, plan)| services_for(job, plan).all(|id| gated.contains(id)));
+        let is_alone = !self.shared.read(|gate| gate.has_slices(work.desired.intent.id));
         let holds = job.is_some_and(|(job, _)| job == GateJob::Hold);
         if !holds || !is_in_path {
             self.allow_stop(work, holds);
@@ -159,7 +171,7 @@ impl Task {
         self.progress.send_if_modified(|progress| std::mem::take(&mut progress.is_removed));
         // The order comes first, because requests wait for it.
         let order = self.order_for(work, job, plan);
-        let probe = self.probe(work, job, plan).filter(|_| is_in_path && !holds);
+        let probe = self.probe(work, job, plan).filter(|_| is_in_path && is_alone && !holds);
         self.give(work, order, probe).await;
         if holds {
             self.allow_stop(work, !is_in_path || self.is_drain_over(work));
@@ -167,11 +179,11 @@ impl Task {
         if work.can_have_gate() {
             // A changed Deployment replaces the pod, so it waits while requests may be held.
             self.put(work, &plan.objects, matches!(job, GateJob::Enter | GateJob::Expect(_) | GateJob::Forward(_))).await?;
-            self.lead(work, job, plan, is_in_path).await?;
+            self.lead(work, job, plan, is_in_path && is_alone).await?;
         }
         self.judge(work, self.gate.unreached.as_ref().map(|(_, why)| why.clone()).filter(|why| !why.is_empty()));
         Ok(match self.gate.call.as_ref().map(|call| &call.order) {
-            Some(Order::Hold) => TICKS[0],
+            Some(Order::Hold) if !work.desired.intent.sleeps() => TICKS[0],
             Some(Order::Forward { .. }) if is_in_path && self.gate.answer.is_some() => TICKS[2],
             _ => TICKS[1],
         })
@@ -181,6 +193,7 @@ impl Task {
         let has_link = work.desired.intent.links.to.is_some();
         let known = |addresses: &[String]| Some(plan.usable(addresses)).filter(|usable| has_link || !usable.is_empty());
         match job {
+            GateJob::Enter if self.sharing.is_dormant => Order::Hold,
             GateJob::Enter => Order::Pass,
             GateJob::Hold => Order::Hold,
             GateJob::Release if self.has_started(work, plan) => {
@@ -251,8 +264,9 @@ impl Task {
                 jiff::Timestamp::now().as_millisecond()
             }
         };
-        let call = self.gate.call.insert(Call { order, given_at_ms, probe, ports, patience: self.patience() }).clone();
-        let is_final = is_final(&call.order) || self.gate.stays.is_some() && !work.desired.intent.links.from.is_empty();
+        let sleep = work.desired.sleep_at_gate().map(|sleep| Sleep { is_asleep: self.sharing.is_dormant, ..sleep });
+        let call = self.gate.call.insert(Call { order, given_at_ms, probe, ports, patience: self.patience(), sleep }).clone();
+        let is_final = is_final(&call.order) || self.gate.stays.is_some() && !work.desired.intent.links.from.is_empty() && work.desired.sleep().is_none();
         let drains = |status: Status| call.order == Order::Hold && status.drained.is_none();
         if self.gate.answer.is_some_and(|(status, at)| is_final || !drains(status) && at.elapsed() < CALL_EVERY) {
             return;
@@ -271,6 +285,9 @@ impl Task {
         };
         if !matches!(answer, Ok(Some(_))) {
             answer = self.connect(work, &call).await;
+        }
+        if matches!(answer, Ok(Some(status)) if status.is_used) && work.desired.sleep().is_some() {
+            self.shared.note_use(work.desired.intent.id, work.desired.intent.sleeps());
         }
         match answer {
             Ok(Some(status)) => (self.gate.answer, self.gate.unreached) = (Some((status, Instant::now())), None),
@@ -309,7 +326,7 @@ impl Task {
     async fn file(&self, work: &TenantWork<'_>) -> Result<(), Failed> {
         let call = self.gate.call.as_ref().expect("the order is given first");
         let ports = call.ports.clone().map(|rules| PortRules { own: Vec::new(), ..rules });
-        let call = Call { order: call.order.unattended(), given_at_ms: call.given_at_ms, probe: None, ports, patience: None };
+        let call = Call { order: call.order.unattended(), given_at_ms: call.given_at_ms, probe: None, ports, patience: None, sleep: None };
         let filed = work.filed_call(call.ports.as_ref());
         if filed.as_ref().is_none_or(|(filed, has_rules)| filed.order != call.order || !has_rules) {
             work.file_call(&call).await?;
@@ -338,7 +355,7 @@ impl Task {
 
     /// Leads the Services to the gate, or, while the tenant should run, away from a gate that has failed.
     async fn lead(&mut self, work: &TenantWork<'_>, job: GateJob<'_>, plan: &GatePlan, is_in_path: bool) -> Result<(), Failed> {
-        let (tenant, runs) = (&work.desired.intent.name, work.desired.intent.role == Role::Run);
+        let (tenant, runs) = (&work.desired.intent.name, work.desired.intent.should_run());
         let has_pod = work.has_gate_pod();
         let works = has_pod && (!runs || self.gate.answer.is_some() && self.gate.ends < MAX_ENDS);
         let gated = work.gated_services();

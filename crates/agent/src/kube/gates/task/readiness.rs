@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use roadstead_core::model::Role;
 use roadstead_core::model::migration::GateState;
 use roadstead_core::reconcile::GateJob;
 use roadstead_wire::observation::truncate_why;
@@ -43,7 +42,7 @@ impl Task {
         let loses_https = gate.answer.is_some_and(|(status, _)| status.loses_https);
         // Only a tenant that runs has requests on the old path.
         let is_ready =
-            is_reached && missing_link.is_none() && !loses_https && (work.desired.intent.role != Role::Run || in_path_for >= Some(SETTLE));
+            is_reached && missing_link.is_none() && !loses_https && (!work.desired.intent.should_run() || in_path_for >= Some(SETTLE));
         gate.unready.take_if(|_| is_ready);
         gate.failing.take_if(|_| gate.answer.is_some() && error.is_none());
         let lasts = |since: &mut Option<Instant>, limit| since.get_or_insert_with(Instant::now).elapsed() >= limit;
