@@ -120,7 +120,8 @@ fn in_text(text: &str) -> Personal {
     let personal = |path: &str| {
         let mut steps = path.split('.');
         match (steps.next()?, steps.next()) {
-            ("tenant", Some("uid" | "epoch")) => None,
+            ("tenant", Some("uid")) => None,
+            ("tenant", Some("epoch")) => Some("the epoch"),
             ("tenant", Some("owner")) => Some("the owner"),
             ("tenant", _) => Some("the name"),
             ("hostnames", _) => Some("the hostnames"),
