@@ -58,7 +58,7 @@ pub fn uid(number: usize) -> String {
 pub fn set_up(profile: &Profile, rng: &mut Rng, last_value: &mut u64) -> Vec<Task> {
     let mut asks = Vec::new();
     let policy = if rng.percent(50) { PoolPolicy::Spread } else { PoolPolicy::Pack };
-    let pool = PoolSpec { name: name("home"), kind: PoolKind::Home, order: 0, price_micros: 0, policy };
+    let pool = PoolSpec { name: name("home"), kind: PoolKind::Home, order: 0, price_micros: 0, policy, sleep_share: 100 };
     asks.push(Ask::PutPool { spec: pool, expected: None });
     asks.push(Ask::PutPolicy { spec: Box::new(self::policy(profile)), expected: None });
     let backup = (profile.focus == Some(Focus::Backups)).then(|| {
@@ -138,6 +138,7 @@ fn class(class: &str, cpu: u64, volumes: &[&str]) -> ClassVersion {
         retain: Millis::from_secs(5),
         values_schema: String::new(),
         backup: None,
+        spares: None,
         template: String::new(),
         created: Revision::default(),
     }

@@ -56,6 +56,7 @@ impl Schedule {
             next_id: 0,
             next_member: 4,
             backup: None,
+            spares: None,
         }
     }
 

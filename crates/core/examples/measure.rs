@@ -76,7 +76,8 @@ fn fleet(clusters: usize) -> (State, u64) {
         let applied = apply(&mut state, index, &batch);
         assert!(matches!(applied.outcomes[0], Outcome::Done(_)), "{:?}", applied.outcomes[0]);
     };
-    let pool = PoolSpec { name: name("home"), kind: PoolKind::Home, order: 0, price_micros: 0, policy: PoolPolicy::Spread };
+    let pool =
+        PoolSpec { name: name("home"), kind: PoolKind::Home, order: 0, price_micros: 0, policy: PoolPolicy::Spread, sleep_share: 100 };
     run(Command::PutPool { spec: pool, expected: None });
     let total = Resources { cpu: Millicores(2500), memory: Bytes(3 << 30), pods: 9, storage: Bytes(0), attachments: 0 };
     run(Command::PutClass {
@@ -88,6 +89,7 @@ fn fleet(clusters: usize) -> (State, u64) {
             retain: Millis(1000),
             values_schema: String::new(),
             backup: None,
+            spares: None,
             template: String::new(),
             created: Revision::default(),
         }),

@@ -92,6 +92,8 @@ fn number(command: &Command) -> usize {
         Command::ReportOrphans(_) => 48,
         Command::ControlAdoption(..) => 49,
         Command::Backup(_) => 50,
+        Command::Sleep(_) => 51,
+        Command::Spare(_) => 52,
     }
 }
 
@@ -323,7 +325,7 @@ fn golden_logs_give_the_same_digest_also_after_a_snapshot_at_every_point() {
         let log = log_from_bytes(&std::fs::read(&path).expect("a golden log"));
         let commands: BTreeSet<usize> =
             log.iter().flat_map(|(_, batch)| &batch.commands).map(|envelope| number(&envelope.command)).collect();
-        let since = [(4, 1), (5, 2), (6, 1), (7, 1), (8, 1), (9, 13), (10, 5), (12, 4), (17, 1), (19, 1)]
+        let since = [(4, 1), (5, 2), (6, 1), (7, 1), (8, 1), (9, 13), (10, 5), (12, 4), (17, 1), (19, 1), (24, 2)]
             .into_iter()
             .filter(|(since, _)| level >= *since);
         let known = COMMANDS + since.map(|(_, commands)| commands).sum::<usize>();

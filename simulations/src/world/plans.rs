@@ -31,7 +31,14 @@ impl World {
         let mode = if rng.percent(40) { RebalancerMode::Apply } else { RebalancerMode::Off };
         plans.rebalancer = Rebalancer { mode, every: Millis(3_000) };
         let (spec, moves) = (Box::new(fleet::policy(&self.profile)), Some(Box::new(MovePolicy { at_once, ..MovePolicy::DEFAULT })));
-        let pool = PoolSpec { name: fleet::name("home"), kind: PoolKind::Home, order: 0, price_micros: 0, policy: PoolPolicy::Spread };
+        let pool = PoolSpec {
+            name: fleet::name("home"),
+            kind: PoolKind::Home,
+            order: 0,
+            price_micros: 0,
+            policy: PoolPolicy::Spread,
+            sleep_share: 100,
+        };
         let mut asks = vec![
             Ask::Plan(PlanRequest::PutPolicy { spec, moves, plans: Box::new(plans), expected: None }),
             Ask::PutPricedPool { spec: pool, egress: EgressPrice(EGRESS_PRICE), expected: None },

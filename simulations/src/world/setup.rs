@@ -79,6 +79,7 @@ impl World {
             first_agent: 0,
             spill: None,
             backup: None,
+            spares: None,
             restore_kinds: Stats::default(),
             faults_ended: false,
             long_clock_jumps: 0,

@@ -135,7 +135,8 @@ fn draw_pool(rng: &mut Rng) -> (Cloud, Provider) {
 }
 
 pub(super) fn put_pool(pool: &Name, cloud: Cloud) -> Ask {
-    let spec = PoolSpec { name: pool.clone(), kind: PoolKind::Burst, order: 1, price_micros: 0, policy: PoolPolicy::Pack };
+    let spec =
+        PoolSpec { name: pool.clone(), kind: PoolKind::Burst, order: 1, price_micros: 0, policy: PoolPolicy::Pack, sleep_share: 100 };
     Ask::Capacity(CapacityAsk::PutPool { spec, egress: EgressPrice(EGRESS_GB), cloud: Some(Box::new(cloud)), expected: None })
 }
 

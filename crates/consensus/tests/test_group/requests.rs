@@ -14,7 +14,7 @@ pub const ORIGIN_MS: u64 = 1_700_000_000_000;
 /// A request that writes a value to a register, with `id` as its request id. A register is the price of a pool.
 pub fn write(register: &str, value: u64, id: u64) -> Request {
     let name = name(register);
-    let spec = PoolSpec { name, kind: PoolKind::Home, order: 0, price_micros: value, policy: PoolPolicy::Spread };
+    let spec = PoolSpec { name, kind: PoolKind::Home, order: 0, price_micros: value, policy: PoolPolicy::Spread, sleep_share: 100 };
     let id = RequestId(u128::from(ORIGIN_MS) << 80 | u128::from(id));
     let retry = Some(Retry { id, fingerprint: value });
     Request { principal: Principal::new("admin:test").unwrap(), retry, ask: Ask::PutPool { spec, expected: None } }
@@ -30,7 +30,8 @@ fn ask(ask: Ask) -> Request {
 
 /// Requests that create a fleet of `clusters` clusters with room for `cap` tenants each.
 pub fn fleet(clusters: u32, cap: u32) -> Vec<Request> {
-    let pool = PoolSpec { name: name("home"), kind: PoolKind::Home, order: 0, price_micros: 0, policy: PoolPolicy::Spread };
+    let pool =
+        PoolSpec { name: name("home"), kind: PoolKind::Home, order: 0, price_micros: 0, policy: PoolPolicy::Spread, sleep_share: 100 };
     let one = Resources { cpu: Millicores(1), memory: Bytes(1), pods: 1, storage: Bytes(0), attachments: 0 };
     let class = ClassVersion {
         name: name("shop"),
@@ -40,6 +41,7 @@ pub fn fleet(clusters: u32, cap: u32) -> Vec<Request> {
         retain: Millis(0),
         values_schema: String::new(),
         backup: None,
+        spares: None,
         template: String::new(),
         created: Revision::default(),
     };

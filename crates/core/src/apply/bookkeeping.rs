@@ -29,9 +29,9 @@ impl Sums {
         for (tenant, sign) in [(before, -1), (after, 1)] {
             let Some(tenant) = tenant else { continue };
             self.clusters.extend(places(tenant).iter().map(|place| place.binding.cluster));
-            if !matches!(tenant.phase, Phase::Retained { .. } | Phase::Purging { .. }) {
+            if !matches!(tenant.phase, Phase::Retained { .. } | Phase::Purging { .. }) && !tenant.spec.is_spare() {
                 let (arrivals, growth) = self.demand.entry(Segment::of(&tenant.spec)).or_default();
-                *arrivals += u32::from(before.is_none());
+                *arrivals += u32::from(before.as_ref().is_none_or(|before| before.spec.is_spare()));
                 add_growth(growth, tenant.spec.requests.total.to_array().map(|amount| sign * i64::try_from(amount).unwrap_or(i64::MAX)));
             }
         }

@@ -224,6 +224,6 @@ fn holds_its_tenants(state: &State, order: &Order, cloud: &Cloud, nodes: u32) ->
     state.cluster(order.name.as_str()).is_none_or(|cluster| {
         let smaller = Cluster { rented: Some(cloud.resources_of(nodes)), ..Cluster::clone(cluster) };
         let used = state.ledger().used(cluster.id).to_array();
-        used.into_iter().zip(Site::new(&smaller, None).limit).all(|(used, limit)| used <= limit)
+        used.into_iter().zip(Site::new(&smaller, None).with_credit(state.sleep_credit(cluster.id)).limit).all(|(used, limit)| used <= limit)
     })
 }

@@ -117,7 +117,7 @@ impl Applier<'_> {
 
     pub(super) fn delete_cluster(&mut self, name: &Name, forget: bool) -> CommandResult {
         let cluster = named_cluster(self.state, name)?.clone();
-        check_delete(name, self.state.tenants.of_cluster(cluster.id).count(), forget)?;
+        check_delete(self.state, name, cluster.id, forget)?;
         if !forget {
             check_no_orphans(self.state, &cluster)?;
         }
@@ -128,7 +128,7 @@ impl Applier<'_> {
         Ok(self.done())
     }
 
-    /// Handles a tenant of a forgotten cluster. A deleted tenant is dropped; any other tenant waits for a new place.
+    /// Handles a tenant of a forgotten cluster. A deleted tenant or a spare is dropped; any other tenant waits for a new place.
     pub(super) fn forget_tenant(&mut self, cluster: ClusterId, id: TenantId) {
         let Some(mut tenant) = self.state.tenant_by_id(id) else { return };
         if self.state.level() >= FeatureLevel::DEADLINE_ENDS_WITH_PLACEMENT {
@@ -137,6 +137,7 @@ impl Applier<'_> {
         let left = if tenant.old_copies.is_empty() { Some(tenant) } else { self.forget_with_old_copies(cluster, tenant) };
         let Some(tenant) = left else { return };
         match tenant.phase {
+            _ if tenant.spec.is_spare() => self.drop_tenant(id),
             Phase::Bound { .. } => {
                 let phase = Phase::Pending { since: self.time() };
                 let after = Tenant { phase, reason: Vec::new(), misplaced: false, ..Tenant::clone(&tenant) };
@@ -157,6 +158,9 @@ impl Applier<'_> {
                 let left = phase.binding().and_then(|binding| self.state.facts_in(&tenant, binding.cluster)).cloned();
                 self.state.set_facts(id, left.unwrap_or_default());
                 self.state.records.migrations.remove(&id);
+                if moving.serving().cluster == cluster {
+                    self.state.put_sleep(&tenant, None);
+                }
                 self.keep_tenant(Tenant { phase, ..tenant }, Some(self.forgotten_event(cluster)));
             }
             Phase::Pending { .. } => {}

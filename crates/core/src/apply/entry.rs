@@ -117,6 +117,8 @@ impl<'a> Applier<'a> {
             Command::PutToken { cluster, token } => self.put_token(cluster, token),
             Command::ExchangeToken(exchange) => self.exchange_token(exchange),
             Command::Backup(command) => self.backup(command),
+            Command::Sleep(command) => self.sleep(command),
+            Command::Spare(command) => self.spare(command),
             Command::Secret(command) => self.secret(command),
             Command::AllowRemovals { cluster, tenants } => self.allow_removals(cluster, tenants),
             Command::ReportDetails(found) => self.report_details(found),
@@ -161,6 +163,7 @@ fn needs_reports_of_all_clusters(command: &Command) -> bool {
         | Command::ReleaseTenant { .. }
         | Command::UndeleteTenant { .. }
         | Command::Backup(_)
+        | Command::Spare(_)
         | Command::ControlAdoption(..)
         | Command::DeleteCluster { .. }
         | Command::DeletePool { .. }
@@ -206,6 +209,7 @@ fn needs_reports_of_all_clusters(command: &Command) -> bool {
         | Command::ReportVolumes(_)
         | Command::DrainCluster { .. }
         | Command::Drain(_)
+        | Command::Sleep(_)
         | Command::PutPricedPool { .. }
         | Command::PutWholePolicy { .. } => false,
     }

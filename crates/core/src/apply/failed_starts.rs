@@ -67,7 +67,7 @@ impl Applier<'_> {
                 Phase::Moving(moving) => moving.is_running(),
                 phase => matches!(phase, Phase::Bound { running: true, .. }),
             };
-            other.spec.class == *class && is_running && other.is_served_by(target)
+            other.spec.class == *class && is_running && !state.is_asleep(other.id) && other.is_served_by(target)
         };
         let is_untried = || is_automatic && !state.tenants_of_cluster(target).any(runs_there);
         tenant.spec.desired != Desired::Running && (last_failed_start(state, &(target, class.clone())).is_some() || is_untried())

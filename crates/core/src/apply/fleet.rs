@@ -5,8 +5,9 @@ use std::sync::Arc;
 use super::Change;
 use super::applier::{Applier, CommandResult};
 use crate::model::migration::OldCopy;
+use crate::model::spare::Retired;
 use crate::model::{ClassVersion, Done, EgressPrice, Kind, Name, Policy, Pool, PutPolicy, PutPool, Revision, expect, in_use, not_found};
-use crate::rules::{check_class_version, check_no_orders, check_policy, check_pool, rollout};
+use crate::rules::{check_class_version, check_no_orders, check_policy, check_pool, rollout, spare};
 
 impl Applier<'_> {
     pub(super) fn put_pool(&mut self, request: PutPool<'_>) -> CommandResult {
@@ -46,11 +47,14 @@ impl Applier<'_> {
 
     pub(super) fn put_class(&mut self, class: &ClassVersion) -> CommandResult {
         check_class_version(class)?;
+        spare::check_class(self.state, class)?;
         if let Some(known) = self.state.class(class.name.as_str(), &class.version) {
             let same = ClassVersion { created: known.created, ..class.clone() } == **known;
             let name = format!("{}@{}", class.name, class.version);
             return if same {
-                Ok(Done::Changed { revision: known.created })
+                let revision = known.created;
+                self.state.records.retired_versions.remove(&(class.name.clone(), class.version.clone()));
+                Ok(Done::Changed { revision })
             } else {
                 Err(in_use(Kind::Class, &name, "a version's content is immutable; make a new version"))
             };
@@ -66,7 +70,8 @@ impl Applier<'_> {
         if self.state.class(name.as_str(), version).is_none() {
             return Err(not_found(Kind::Class, &full));
         }
-        let tenants = self.state.class_use(name.as_str(), version);
+        let spares = spare::count_with(self.state, name, version);
+        let tenants = self.state.class_use(name.as_str(), version) - spares;
         if tenants > 0 {
             return Err(in_use(Kind::Class, &full, format!("{tenants} tenants use it; update or delete them first")));
         }
@@ -78,6 +83,11 @@ impl Applier<'_> {
             return Err(in_use(Kind::Class, &full, problem));
         }
         rollout::check_no_rollout(self.state, name)?;
+        if spares > 0 {
+            // The leader purges the spares, and then repeats the command.
+            self.state.records.retired_versions.insert((name.clone(), version.to_owned()), Retired::V1);
+            return Ok(self.done());
+        }
         let before = self.state.remove_class(name, version);
         self.state.records.failed_versions.remove(&(name.clone(), version.to_owned()));
         if self.state.classes().all(|class| class.name != *name) {

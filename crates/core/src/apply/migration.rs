@@ -190,7 +190,8 @@ impl Applier<'_> {
             self.record_vacated(tenant.id, &moving);
         }
         let mut measured = None;
-        if step == Step::Soak && moving.is_running() {
+        // A sleeper has not started in its target.
+        if step == Step::Soak && moving.is_running() && !self.state.is_asleep(tenant.id) {
             self.record_start(&tenant, &moving, &record);
             measured = self.keep_measured_stop(&tenant, &moving, &record);
         }

@@ -16,6 +16,7 @@
 //! - The fleet: `join` (tokens), `secret`, `cluster`, `fleet` (pools, classes, policy), `capacity` (rented clusters), `bookkeeping` (history
 //!   and bills, after each entry).
 //! - Backups of tenants: `backup`, `from_backup` (restores), `lost_places` (failovers), `clone`, `rollout_backups`.
+//! - Idle tenants and tenants without a customer: `sleep`, `spare`.
 //! - The service: `admin` (expiry, levels, incarnations), `removals` (approvals).
 
 mod applied;
@@ -54,6 +55,8 @@ mod from_backup;
 mod lost_places;
 mod clone;
 mod rollout_backups;
+mod sleep;
+mod spare;
 mod cluster;
 mod fleet;
 mod capacity;

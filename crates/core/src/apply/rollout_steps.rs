@@ -4,9 +4,10 @@
 use std::collections::BTreeSet;
 
 use super::applier::{Applier, CommandResult};
-use crate::model::rollout::{Member, MemberStatus, RolledOut, Rollout, RolloutState, RolloutStep};
+use crate::model::rollout::{Member, MemberStatus, ReleasedSleepers, RolledOut, Rollout, RolloutState, RolloutStep};
+use crate::model::sleep::Order;
 use crate::model::{ClusterId, FeatureLevel, Name, Rejection, Requests, Revision, ShardId, TenantId, TenantSpec};
-use crate::rules::rollout::{Evidence, Prepared, Progress, evidence, has_trouble, is_broken, prepared, reports_readiness};
+use crate::rules::rollout::{Evidence, Prepared, Progress, evidence, has_trouble, is_broken, prepared, reports_readiness, stays_asleep};
 
 type Shards = BTreeSet<(ClusterId, ShardId)>;
 
@@ -28,10 +29,13 @@ impl Applier<'_> {
                 RolloutStep::Await(id) => {
                     let changing = MemberStatus::Changing { since: self.time(), was_troubled: false };
                     self.update_member(class, *id, |status| (*status == MemberStatus::Unverified).then_some(changing));
+                    self.give_order(*id, Order::Wake);
                 }
                 RolloutStep::Backup(id) => self.prepare_member(&rollout, *id),
                 RolloutStep::Remove(id) => _ = self.state.records.rollout_members.remove(&(class.clone(), *id)),
-                RolloutStep::Stop | RolloutStep::BeginCohort(_) | RolloutStep::Finish => self.advance_rollout(&rollout, step),
+                RolloutStep::Stop | RolloutStep::BeginCohort(_) | RolloutStep::ReleaseSleepers | RolloutStep::Finish => {
+                    self.advance_rollout(&rollout, step)
+                }
             }
         }
         Ok(self.done())
@@ -59,7 +63,8 @@ impl Applier<'_> {
         let member = self.state.member_of(&rollout.class, id).filter(is_due).filter(|_| rollout.state == RolloutState::Running)?.clone();
         let tenant = self.state.tenant_by_id(id)?;
         let place = tenant.phase.binding().map(|binding| (binding.cluster, binding.shard));
-        let limited = shards.as_mut().zip(place).filter(|_| reports_readiness(self.state, &tenant));
+        let starts = reports_readiness(self.state, &tenant) && !stays_asleep(self.state, rollout, id);
+        let limited = shards.as_mut().zip(place).filter(|_| starts);
         if limited.as_ref().is_some_and(|(shards, place)| !shards.is_empty() && !shards.contains(place)) {
             return None;
         }
@@ -72,7 +77,11 @@ impl Applier<'_> {
         // A corrected version has to repair the tenants that the failed version broke, so their failures count.
         let was_troubled = has_trouble(self.state, id) && !is_broken(self.state, &tenant);
         let changing = MemberStatus::Changing { since: self.time(), was_troubled };
-        let status = if reports_readiness(self.state, &tenant) { changing } else { MemberStatus::Unverified };
+        let status = if starts { changing } else { MemberStatus::Unverified };
+        // Also a tenant that is recorded as awake may have fallen asleep since its last report.
+        if starts {
+            self.give_order(id, Order::Wake);
+        }
         if let Some((shards, place)) = limited {
             shards.insert(place);
         }
@@ -101,7 +110,10 @@ impl Applier<'_> {
         if *step == RolloutStep::Stop && (progress.must_stop() || is_settled_with(Evidence::Missing)) {
             self.set_rollout_state(rollout.clone(), RolloutState::Stopped);
         } else if *step == RolloutStep::BeginCohort(rollout.cohort + 1) && is_settled_with(Evidence::Sufficient) {
-            self.keep_rollout(Rollout { cohort: rollout.cohort + 1, ..rollout.clone() });
+            let state_since = if self.state.level() >= FeatureLevel::SLEEP { self.time() } else { rollout.state_since };
+            self.keep_rollout(Rollout { cohort: rollout.cohort + 1, state_since, ..rollout.clone() });
+        } else if *step == RolloutStep::ReleaseSleepers && is_settled && progress.all.ready > 0 {
+            self.state.records.released_sleepers.insert(rollout.class.clone(), ReleasedSleepers::V1);
         } else if *step == RolloutStep::Finish && is_settled && progress.all.waiting == 0 {
             self.set_rollout_state(rollout.clone(), RolloutState::Done);
         }

@@ -13,7 +13,9 @@ impl Applier<'_> {
     pub(super) fn create_tenant(&mut self, spec: &TenantSpec, placement: &Result<Placement, Vec<u8>>) -> CommandResult {
         check_new(self.state, spec)?;
         self.check_hostnames(spec, None)?;
-        check_quota(self.state, &spec.owner, None, placement.is_ok().then_some(spec.requests.total))?;
+        if !spec.is_spare() {
+            check_quota(self.state, &spec.owner, None, placement.is_ok().then_some(spec.requests.total))?;
+        }
         let (phase, reason, event) = match placement {
             Ok(placement) => {
                 self.check_placement(self.state.ledger(), spec, placement)?;
@@ -61,7 +63,8 @@ impl Applier<'_> {
         expect(expected, tenant.changed, Kind::Tenant, spec.name.as_str())?;
         // Forgetting the tenant's cluster removed the deadline. Ignore the deadline if the caller's document still contains it.
         let has_ended = tenant.waits_again() && self.state.level() >= FeatureLevel::DEADLINE_ENDS_WITH_PLACEMENT;
-        let spec = &TenantSpec { deadline: spec.deadline.filter(|_| !has_ended), adoption: tenant.spec.adoption.clone(), ..spec.clone() };
+        let (adoption, spare) = (tenant.spec.adoption.clone(), tenant.spec.spare.clone());
+        let spec = &TenantSpec { deadline: spec.deadline.filter(|_| !has_ended), adoption, spare, ..spec.clone() };
         if tenant.spec == *spec {
             return Ok(Done::Changed { revision: tenant.changed });
         }
@@ -86,6 +89,8 @@ impl Applier<'_> {
     pub(super) fn release_tenant(&mut self, name: &Name, purge: bool, expected: Option<Revision>) -> CommandResult {
         let tenant = find_tenant(self.state, name)?;
         expect(expected, tenant.changed, Kind::Tenant, name.as_str())?;
+        // A spare has no data to retain, and must not come back.
+        let purge = purge || tenant.spec.is_spare();
         if tenant.phase.is_purged() || (tenant.phase.is_deleted() && !purge) {
             return Ok(Done::Changed { revision: tenant.changed });
         }

@@ -59,7 +59,9 @@ impl WorkingCopy {
         let state = pass.state;
         for (cluster, _) in state.drains().filter(|(_, drain)| !drain.is_stopped) {
             let options = MoveOptions { soak: state.drain_soak(cluster), ..MoveOptions::default() };
-            for tenant in state.tenants_of_cluster(cluster) {
+            // Sleepers come first, because their moves stop no pod.
+            let ids = |asleep| state.tenants.of_cluster(cluster).filter(move |id| state.is_asleep(*id) == asleep);
+            for tenant in ids(true).chain(ids(false)).filter_map(|id| state.tenant_by_id(id)).filter(|tenant| !tenant.spec.is_spare()) {
                 if pass.is_over() || pass.counts.check_cluster(cluster).is_err() {
                     break;
                 }
@@ -146,6 +148,7 @@ pub fn forecast_drain(
     mut class_obstacle: impl FnMut(&Tenant) -> Option<String>,
 ) -> DrainForecast {
     let (mut working, mut forecast) = (WorkingCopy::new(state), DrainForecast::default());
+    working.ledger = working.ledger_without_spares(state, state.time());
     let mut candidates = possible_members(state, cluster);
     candidates.retain(|tenant| class_obstacle(tenant).is_none() && !was_just_aborted(state, tenant, state.time()));
     for tenant in state.tenants_with_objects_in(cluster) {
@@ -159,6 +162,7 @@ pub fn forecast_drain(
             Some(format!("{what} (found at the last attempt; `roadstead move {}` tries again now)", tenant.spec.name))
         };
         match tenant.phase {
+            Phase::Bound { .. } if tenant.spec.is_spare() => {}
             _ if tenant.old_copy_in(cluster).is_some() => forecast.moved += 1,
             _ if is_here && let Some(what) = class_obstacle(&tenant).or_else(|| held_by_trouble(state, &tenant)).or_else(reported) => {
                 forecast.stuck.push(Stuck { why: refused(&tenant, &what), tenant });

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::refused::Changed;
 use super::{WorkingCopy, holds};
 use crate::apply::{Applied, Change};
-use crate::model::{Batch, Quota, Tenant, TenantId, places};
+use crate::model::{Batch, ClusterId, Quota, Tenant, TenantId, places};
 use crate::rules::capacity::overrun_clusters;
 use crate::state::State;
 
@@ -43,11 +43,13 @@ impl WorkingCopy {
                         self.retry_after_change_of(state, before, changed);
                     }
                 }
+                before.into_iter().chain(after).flat_map(places).for_each(|place| self.follow_credit(state, place.binding.cluster));
                 self.renting.pods.follow(before, after);
                 self.waiting.follow(before, after);
             }
             Change::Cluster { before, after: Some(after) } => {
                 self.ledger.put_cluster(after, state.pool(after.spec.pool.as_str()).map(|pool| &**pool));
+                self.follow_credit(state, after.id);
                 let same_spec = before.as_ref().is_some_and(|before| before.spec == after.spec);
                 if !same_spec || before.as_ref().is_some_and(|before| before.rented != after.rented) {
                     self.moves.retry_postponed();
@@ -66,10 +68,21 @@ impl WorkingCopy {
                 self.waiting.retry_all();
                 for cluster in state.clusters().filter(|cluster| cluster.spec.pool == pool.spec.name) {
                     self.ledger.put_cluster(cluster, Some(pool));
+                    self.follow_credit(state, cluster.id);
                 }
             }
             Change::Policy { .. } => self.waiting.retry_all(),
             Change::Class { .. } => {}
+        }
+    }
+
+    fn follow_credit(&mut self, state: &State, cluster: ClusterId) {
+        let (known, credit) = (self.ledger.credit(cluster), state.sleep_credit(cluster));
+        if credit != known {
+            self.ledger.set_credit(cluster, credit);
+        }
+        if credit.exceeds(known) {
+            self.waiting.room_freed(cluster);
         }
     }
 

@@ -9,6 +9,7 @@ use crate::model::group::{GroupCommand, GroupMove};
 use crate::model::plan::PlanCommand;
 use crate::model::rollout::RolloutCommand;
 use crate::model::shared_storage::StorageCommand;
+use crate::model::spare::SpareCommand;
 use crate::model::{Batch, ClusterId, Command, Done, Outcome, Placement, ShardId, Share, Tenant, TenantId, TenantSpec, places};
 use crate::state::State;
 
@@ -48,7 +49,9 @@ impl WorkingCopy {
         for ((envelope, outcome), created) in batch.commands.iter().zip(&applied.outcomes).zip(created) {
             match &envelope.command {
                 Command::CreateTenant { spec, placement: Ok(Placement { cluster, shard, .. }) }
+                | Command::Spare(SpareCommand::Create { spec, placement: Placement { cluster, shard, .. } })
                 | Command::AdoptTenant { spec, cluster, shard } => {
+                    self.spares.creating -= u32::from(spec.is_spare());
                     self.proposed.remove(&spec.name, *cluster, *shard);
                     if created.is_none() {
                         self.ledger.remove(spec, Share::Full, *cluster, *shard);
@@ -60,6 +63,7 @@ impl WorkingCopy {
                         self.waiting.newcomer_does_not_wait(&spec.name);
                     }
                 }
+                Command::Spare(SpareCommand::Take { id, .. } | SpareCommand::Purge { id }) => _ = self.spares.claimed.remove(id),
                 Command::BindTenant { id, .. } => {
                     self.release_hold(*id);
                     self.waiting.bind_applied(state, *id);
@@ -105,6 +109,7 @@ impl WorkingCopy {
                 | Command::ExchangeToken(_)
                 | Command::Secret(_)
                 | Command::Backup(_)
+                | Command::Sleep(_)
                 | Command::AllowRemovals { .. }
                 | Command::ReportDetails(_)
                 | Command::ReportGrowth(_)

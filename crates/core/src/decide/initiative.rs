@@ -22,6 +22,7 @@ impl WorkingCopy {
             commands.extend(self.rent_capacity(state, now));
             commands.extend(self.step_migrations(state, contacts, now));
             commands.extend(self.begin_moves(state, now));
+            commands.extend(self.keep_spares(state, now));
         }
         let principal = leader_principal();
         commands.into_iter().map(|command| Envelope { principal: principal.clone(), retry: None, command }).collect()

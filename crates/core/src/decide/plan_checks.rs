@@ -16,7 +16,7 @@ use super::target::Target;
 use super::{LimitReached, WorkingCopy};
 use crate::model::plan::{MAX_TEXT_BYTES, Move, MoveState, Plan, Purpose, Run};
 use crate::model::{
-    AffinityKind, AffinityTarget, ClusterId, Desired, Epoch, Name, Owner, Phase, Rejection, Tenant, TenantId, Timestamp, one_line, place_in,
+    AffinityKind, AffinityTarget, ClusterId, Epoch, Name, Owner, Phase, Rejection, Tenant, TenantId, Timestamp, one_line, place_in,
 };
 use crate::rules::capacity::{Egress, Overdraft, check_planned_egress};
 use crate::rules::group::{groups_of, may_have_companions};
@@ -162,7 +162,7 @@ impl<'a> Progress<'a> {
             _ if planned.is_canary => Ok(()),
             Proof::Refuted(canary) => never(refutation(canary)),
             Proof::Awaited(canary) => Err(Turn::Later(Wait::Canary(canary.clone()))),
-            Proof::Missing if tenant.spec.desired == Desired::Running && is_trying() => Err(Turn::Later(Wait::Proof)),
+            Proof::Missing if self.state.is_awake(tenant) && is_trying() => Err(Turn::Later(Wait::Proof)),
             Proof::Missing | Proof::Given => Ok(()),
         }
     }
@@ -170,7 +170,7 @@ impl<'a> Progress<'a> {
     /// A stopped tenant cannot return from a target in which it would not start. So an automatic plan goes by the running tenants of its class.
     fn check_siblings(&self, planned: &Move, tenant: &Tenant) -> Result<(), Turn> {
         // A member of a group must not wait for another member.
-        if !self.is_automatic || tenant.spec.desired == Desired::Running || may_have_companions(self.state, &tenant.spec) {
+        if !self.is_automatic || self.state.is_awake(tenant) || may_have_companions(self.state, &tenant.spec) {
             return Ok(());
         }
         let key = (planned.target, tenant.spec.class.clone());

@@ -10,6 +10,8 @@ use crate::model::migration::{Control, Stage};
 use crate::model::plan::{PlanCommand, PlanControl, PlanRequest};
 use crate::model::secret::SecretCommand;
 use crate::model::shared_storage::StorageAsk;
+use crate::model::sleep::SleepCommand;
+use crate::model::spare::SpareCommand;
 use crate::model::{
     Ask, ClusterId, Command, Desired, DrainRequest, FeatureLevel, Incarnation, Kind, Millis, MoveRequest, Name, Phase, Placement, PodSize,
     PutPolicy, PutPool, Rejection, Request, Requests, Resources, Revision, ShardId, Share, Tenant, TenantSpec, Timestamp, approval, expect,
@@ -75,8 +77,7 @@ impl WorkingCopy {
             }
             Ask::DeleteCluster { name, forget } => {
                 let cluster = find_cluster(state, name)?;
-                let tenants = state.tenants.of_cluster(cluster).count();
-                rules::check_delete(name, tenants, *forget)?;
+                rules::check_delete(state, name, cluster, *forget)?;
                 check_room_beside_copies(state, name, cluster)?;
                 Command::DeleteCluster { name: name.clone(), forget: *forget }
             }
@@ -87,6 +88,7 @@ impl WorkingCopy {
             Ask::DeletePool { name } => Command::DeletePool { name: name.clone() },
             Ask::PutClass { class } => {
                 rules::check_class_version(class)?;
+                rules::spare::check_class(state, class)?;
                 rules::check_backup_policy(state, class.backup.as_ref(), None)?;
                 Command::PutClass { class: class.clone() }
             }
@@ -100,6 +102,7 @@ impl WorkingCopy {
             Ask::PutToken { cluster, digest, uid, life } => return put_token(state, cluster, *digest, uid, *life, now),
             Ask::ExchangeToken(exchange) => return exchange_token(state, exchange, now),
             Ask::Backup(command) => return backup(state, command),
+            Ask::Sleep(command) => return sleep(state, command),
             Ask::Secret(command) => return secret(state, command),
             Ask::AllowRemovals { cluster, count } => allow_removals(state, cluster, *count)?,
             Ask::Report(report) => return reports::report(state, report),
@@ -164,24 +167,30 @@ impl WorkingCopy {
     }
 
     fn place(&mut self, state: &State, spec: &TenantSpec, wait: bool, now: Timestamp) -> Decided {
-        let mut spec = Box::new(spec.clone());
+        let mut spec = Box::new(TenantSpec { spare: None, ..spec.clone() });
         resolve(state, &mut spec)?;
         check_deadline(&spec, now)?;
-        if state.has_tenant(spec.name.as_str()) {
-            return Err(Rejection::AlreadyExists { kind: Kind::Tenant, name: spec.name.to_string() });
-        }
+        rules::check_new(state, &spec)?;
         hostnames::check(state, &spec, None)?;
         let used = self.ledger.owner_use(&spec.owner);
         let (found, yields) = self.place_newcomer(state, &spec, wait);
-        let wanted = found.is_ok().then_some(spec.requests.total);
-        rules::check_quota_with(state, used, &spec.owner, None, wanted)?;
+        let within_quota = rules::check_quota_with(state, used, &spec.owner, None, Some(spec.requests.total));
+        if within_quota.is_ok()
+            && let Some(id) = self.claim_spare(state, &spec, found.as_ref().ok().map(|usual| usual.cluster))
+        {
+            return Ok(Decision::Propose(Command::Spare(SpareCommand::Take { id, spec })));
+        }
+        if found.is_ok() { within_quota } else { rules::check_quota_with(state, used, &spec.owner, None, None) }?;
         let placement = match found {
             Ok(mut placement) => {
                 placement.policy = state.policy().changed;
                 self.reserve_new(&spec, placement.cluster, placement.shard);
                 Ok(placement)
             }
-            Err(reason) if !wait => return Err(Rejection::Unplaceable { reason }),
+            Err(reason) if !wait => {
+                self.spares.refused = Some(*spec);
+                return Err(Rejection::Unplaceable { reason });
+            }
             Err(reason) => {
                 let max = state.policy().spec.max_pending;
                 if state.pending_count() >= max as usize {
@@ -219,6 +228,7 @@ impl WorkingCopy {
         expect(expected, tenant.changed, Kind::Tenant, spec.name.as_str())?;
         rules::adoption::check_namespace(&spec, Some(&tenant.spec))?;
         spec.adoption.clone_from(&tenant.spec.adoption);
+        spec.spare.clone_from(&tenant.spec.spare);
         if spec.constraints.terms().next().is_some() {
             Arc::make_mut(&mut spec.constraints).keep_targets_of(&tenant.spec.constraints);
         }
@@ -259,7 +269,7 @@ impl WorkingCopy {
     }
 
     fn adopt(&mut self, state: &State, spec: &TenantSpec, cluster: &Name, shard: Option<ShardId>) -> Decided {
-        let mut spec = Box::new(spec.clone());
+        let mut spec = Box::new(TenantSpec { spare: None, ..spec.clone() });
         resolve(state, &mut spec)?;
         let cluster = find_cluster(state, cluster)?;
         let shard = shard.unwrap_or_else(|| self.shard_to_adopt_into(state, cluster));
@@ -357,6 +367,7 @@ fn needs_reports_of_all_clusters(ask: &Ask) -> bool {
         | Ask::ReportVolumes(_)
         | Ask::DrainCluster { .. }
         | Ask::Drain(_)
+        | Ask::Sleep(_)
         | Ask::Capacity(_)
         | Ask::PutPricedPool { .. }
         | Ask::PutWholePolicy { .. } => false,
@@ -386,6 +397,24 @@ fn secret(state: &State, command: &SecretCommand) -> Decided {
         return Ok(Decision::unchanged(state.revision()));
     }
     Ok(Decision::Propose(Command::Secret(command.clone())))
+}
+
+/// Proposes only the part of a report that changes something.
+fn sleep(state: &State, command: &SleepCommand) -> Decided {
+    let command = match command {
+        SleepCommand::Report { cluster, uid, tenants } => {
+            let id = rules::reporting_cluster(state, cluster, uid)?.id;
+            rules::sleep::check_report(tenants)?;
+            let tenants: Vec<_> =
+                tenants.iter().copied().filter(|seen| rules::sleep::tenant_with_news(state, id, seen).is_some()).collect();
+            if tenants.is_empty() || state.level() < FeatureLevel::SLEEP {
+                return Ok(Decision::unchanged(state.revision()));
+            }
+            SleepCommand::Report { cluster: cluster.clone(), uid: uid.clone(), tenants }
+        }
+        SleepCommand::Order { name, order } => rules::sleep::check_order(state, name, *order).map(|_| command.clone())?,
+    };
+    Ok(Decision::Propose(Command::Sleep(command)))
 }
 
 fn backup(state: &State, command: &BackupCommand) -> Decided {

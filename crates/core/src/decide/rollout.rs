@@ -68,7 +68,7 @@ impl WorkingCopy {
             let progress = Progress::of(state, rollout);
             due.insert(rollout.class.clone(), now.after(Millis((progress.all.total() / MEMBERS_PER_MS).into())));
             let steps = next_steps(state, rollout, &progress, silences, now);
-            let ends_cohort = matches!(steps[..], [RolloutStep::BeginCohort(_) | RolloutStep::Finish]);
+            let ends_cohort = matches!(steps[..], [RolloutStep::BeginCohort(_) | RolloutStep::ReleaseSleepers | RolloutStep::Finish]);
             if !steps.is_empty() && (!ends_cohort || soak_reports.confirm(state, rollout, &progress, contacts)) {
                 commands.push(Command::Rollout(RolloutCommand::Step { class: rollout.class.clone(), rollout: rollout.id, steps }));
             }

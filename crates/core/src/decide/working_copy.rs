@@ -6,6 +6,7 @@ use super::capacity::Renting;
 use super::clean_up::DueCleanUps;
 use super::moves::Moves;
 use super::soak_reports::SoakReports;
+use super::spares::Spares;
 use super::waiting::Waiting;
 use crate::ledger::{Ledger, PlacedTenants};
 use crate::model::{
@@ -28,6 +29,7 @@ pub struct WorkingCopy {
     /// Reservations for existing tenants, oldest first.
     pub(super) holds: BTreeMap<TenantId, VecDeque<Hold>>,
     pub(super) waiting: Waiting,
+    pub(super) spares: Spares,
     pub(super) rollouts: Rollouts,
     /// Clusters for which a `MarkSilent` is in flight.
     pub(super) falling_silent: BTreeSet<ClusterId>,

@@ -1,13 +1,13 @@
 //! A site is what the ledger knows about one cluster, apart from the sums. This module also finds the refusals that depend only on the
 //! site.
 //!
-//! A site changes only with the spec, the capacity, the pool or the state of its cluster, not when a tenant is added.
+//! A site changes only with the spec, the capacity, the pool, the credit or the state of its cluster, not when a tenant is added.
 
 use super::Refusal;
 use super::fit::Gauge;
 use crate::model::{
     Cluster, ClusterSpec, ClusterState, Name, NodeSize, Operator, PodSize, Pool, PoolKind, PoolPolicy, PreferenceTerm, RESOURCE_COUNT,
-    Requirement, Resource, Revision, Taint, TaintEffect, TenantSpec,
+    Requirement, Resource, Resources, Revision, Taint, TaintEffect, TenantSpec,
 };
 
 /// The position of a pool among all pools: by order, then price, then name.
@@ -32,6 +32,8 @@ pub(crate) struct Site {
     pub(crate) fenced: bool,
     /// The limit of each resource: the allocatable amount including growth and overcommit, minus `used_by_others`.
     pub(crate) limit: [u64; RESOURCE_COUNT],
+    /// The room that the cluster gains because its sleepers count with a share. It is included in `limit`.
+    pub(crate) credit: Resources,
     /// Sizes of existing nodes. If empty, the sizes are unknown.
     pub(crate) nodes: Vec<NodeSize>,
     /// Sizes of nodes that may still be added. They count for the largest pod that the cluster can take, but not for free room now.
@@ -57,6 +59,7 @@ impl Site {
             silent: cluster.silent,
             fenced: cluster.fenced,
             limit: limits(cluster),
+            credit: Resources::default(),
             gauge: Gauge::of(&nodes),
             nodes,
             addable: cluster.growth.nodes.iter().filter(|node| node.count > 0).copied().collect(),
@@ -65,6 +68,11 @@ impl Site {
             pool_kind: pool.map_or(PoolKind::Home, |pool| pool.spec.kind),
             spec: cluster.spec.clone(),
         }
+    }
+
+    pub(crate) fn with_credit(self, credit: Resources) -> Self {
+        let limit = Resources::from_array(self.limit).saturating_sub(self.credit).saturating_add(credit).to_array();
+        Self { limit, credit, ..self }
     }
 
     /// The state of the cluster without the ledger's sums. It is never `Overfull`, because only the sums show this state.

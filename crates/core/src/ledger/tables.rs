@@ -33,13 +33,13 @@ pub struct Ledger {
 }
 
 impl Ledger {
-    /// Adds a cluster, or updates its spec, capacity, state and pool. The cluster's sums do not change.
+    /// Adds a cluster, or updates its spec, capacity, state and pool. The cluster's sums and its credit do not change.
     pub fn put_cluster(&mut self, cluster: &Cluster, pool: Option<&Pool>) {
+        let site = Site::new(cluster, pool).with_credit(self.credit(cluster.id));
         let sites = Arc::make_mut(&mut self.sites);
         if sites.len() <= cluster.id.row() {
             sites.resize(cluster.id.row() + 1, None);
         }
-        let site = Site::new(cluster, pool);
         Arc::make_mut(&mut self.counts).relimit(cluster.id, ShardLimits::of(&site.spec));
         let pool = site.pool.clone();
         let before = sites[cluster.id.row()].replace(Arc::new(site));
@@ -48,6 +48,18 @@ impl Ledger {
             self.move_to(cluster.id, Some(&pool));
         }
         self.refresh(cluster.id);
+    }
+
+    /// Sets the room that a cluster gains because its sleepers count with a share.
+    pub(crate) fn set_credit(&mut self, cluster: ClusterId, credit: Resources) {
+        if let Some(Some(site)) = Arc::make_mut(&mut self.sites).get_mut(cluster.row()) {
+            *site = Arc::new(Site::clone(site).with_credit(credit));
+        }
+        self.refresh(cluster);
+    }
+
+    pub(crate) fn credit(&self, cluster: ClusterId) -> Resources {
+        self.site(cluster).map_or_else(Resources::default, |site| site.credit)
     }
 
     /// Removes a cluster, which must not have tenants any more.
@@ -78,7 +90,7 @@ impl Ledger {
         narrow(self.counts.row_ref(cluster).used)
     }
 
-    /// A cluster's limit for each resource: the allocatable amount including growth and overcommit, minus `used_by_others`.
+    /// A cluster's limit for each resource: the allocatable amount including growth, overcommit and the credit for sleepers, minus `used_by_others`.
     #[must_use]
     pub fn limit(&self, cluster: ClusterId) -> Resources {
         self.site(cluster).map_or_else(Resources::default, |site| Resources::from_array(site.limit))
@@ -99,7 +111,7 @@ impl Ledger {
     /// Whether a cluster has no CPU, no memory or no pods for tenants at all.
     #[must_use]
     pub fn has_no_capacity(&self, cluster: ClusterId) -> bool {
-        let limit = self.limit(cluster);
+        let limit = self.limit(cluster).saturating_sub(self.credit(cluster));
         [limit.cpu.0, limit.memory.0, limit.pods].contains(&0)
     }
 

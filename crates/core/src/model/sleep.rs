@@ -4,7 +4,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Bytes, Epoch, Millis, Name, Resources, Revision, Shape, TenantEvent, TenantId, Timestamp};
+use super::{Bytes, Epoch, Millis, Name, Resource, Resources, Revision, Shape, TenantEvent, TenantId, Timestamp};
 
 /// The share with which sleepers count like running tenants, in percent. It is the default of a pool.
 pub const FULL_SHARE: u32 = 100;
@@ -12,6 +12,7 @@ pub const FULL_SHARE: u32 = 100;
 pub const MAX_REPORTED: usize = 10_000;
 /// How many days a pool's peaks are kept: four weeks include the end of a month.
 pub const PEAK_DAYS: u64 = 28;
+const DAY: Millis = Millis::from_secs(24 * 3600);
 
 /// What an operator or a roll-out wants from an agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -100,6 +101,10 @@ impl Tally {
     pub fn plus(self, other: Self) -> Self {
         Self { tenants: self.tenants + other.tenants, resources: self.resources.saturating_add(other.resources) }
     }
+
+    pub(crate) fn minus(self, other: Self) -> Self {
+        Self { tenants: self.tenants.saturating_sub(other.tenants), resources: self.resources.saturating_sub(other.resources) }
+    }
 }
 
 /// The tenants of a cluster or pool to which the pool's share applies.
@@ -136,8 +141,60 @@ impl Sleepers {
     /// requests of the awake tenants if that is more.
     #[must_use]
     pub fn credit(&self, share: u32) -> Resources {
-        let unreserved = |amount: u64| (u128::from(amount) * u128::from(FULL_SHARE.saturating_sub(share)) / u128::from(FULL_SHARE)) as u64;
-        self.stopped().resources.least(Resources::from_array(self.all().resources.to_array().map(unreserved)))
+        self.stopped().resources.least(self.all().resources.saturating_sub(self.reserved(share)))
+    }
+
+    /// `share` percent of the requests, rounded up.
+    pub(crate) fn reserved(&self, share: u32) -> Resources {
+        let part = |amount: u64| (u128::from(amount) * u128::from(share.min(FULL_SHARE))).div_ceil(FULL_SHARE.into()) as u64;
+        Resources::from_array(self.all().resources.to_array().map(part))
+    }
+
+    /// The awake part of the CPU or of the memory, whichever is greater, in thousandths.
+    pub(crate) fn awake_permille(&self) -> u32 {
+        let part = |it| (u128::from(self.awake.resources.get(it)) * 1000).checked_div(self.all().resources.get(it).into()).unwrap_or(0);
+        part(Resource::Cpu).max(part(Resource::Memory)) as u32
+    }
+}
+
+/// The stored record of how much of a pool's sleepers was awake. Days begin with the pool's first report. The first day is replaced by the
+/// second, because every tenant is awake when it begins to be able to sleep.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Peaks {
+    shape: Shape,
+    since: Timestamp,
+    /// For each day with a report: its number, and the greatest [`Sleepers::awake_permille`].
+    days: Vec<(u64, u32)>,
+}
+
+impl Peaks {
+    pub(crate) fn new(since: Timestamp) -> Self {
+        Self { shape: Shape::V1, since, days: Vec::new() }
+    }
+
+    fn day(&self, now: Timestamp) -> u64 {
+        now.since(self.since).0 / DAY.0
+    }
+
+    fn recent(&self, now: Timestamp) -> impl Iterator<Item = (u64, u32)> {
+        let today = self.day(now);
+        self.days.iter().copied().filter(move |(day, _)| (*day > 0 || today == 0) && day + PEAK_DAYS > today)
+    }
+
+    pub(crate) fn with(self, now: Timestamp, permille: u32) -> Self {
+        let (today, mut days) = (self.day(now), Vec::from_iter(self.recent(now)));
+        let earlier = days.pop_if(|(day, _)| *day == today).map_or(0, |(_, peak)| peak);
+        days.push((today, permille.max(earlier)));
+        Self { days, ..self }
+    }
+
+    pub(crate) fn highest(&self, now: Timestamp) -> u32 {
+        self.recent(now).map(|(_, peak)| peak).max().unwrap_or(0)
+    }
+
+    /// Whether a whole day has passed since the end of the first day.
+    pub(crate) fn is_meaningful(&self, now: Timestamp) -> bool {
+        self.day(now) >= 2
     }
 }
 
@@ -146,6 +203,6 @@ impl Sleepers {
 pub struct ShareAdvice {
     /// The greatest part of the sleepers' CPU or memory that was awake in the last [`PEAK_DAYS`], in thousandths.
     pub peak_permille: u32,
-    /// The recommended share in percent; `None` until the pool has been observed for a whole day.
+    /// The recommended share in percent; `None` in the first two days after the pool's first report.
     pub share: Option<u32>,
 }

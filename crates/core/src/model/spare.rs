@@ -62,17 +62,22 @@ impl From<Spare> for Stored {
 pub enum SpareCommand {
     /// Create a spare.
     Create { spec: Box<TenantSpec>, placement: Placement },
-    /// Give a spare the spec of a new tenant, with resolved requests. Its uid, place and epoch stay.
+    /// Give a spare the spec of a new tenant, with resolved requests. Its uid and place stay.
     Take { id: TenantId, spec: Box<TenantSpec> },
     /// Delete a spare with its volumes, unless it has been taken.
     Purge { id: TenantId },
 }
 
-/// The spares of one class in one pool or region.
+/// Marks a class version that a caller has deleted while only spares used it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Retired {
+    V1,
+}
+
+/// The spares of one class version in one pool or region.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stock {
     pub class: Name,
-    /// The version that new spares get.
     pub version: String,
     pub per: Per,
     /// The name of the pool or region.

@@ -15,7 +15,7 @@ use crate::state::State;
 pub(super) fn plan(state: &State, lost: ClusterId) -> Result<Proposal, Error> {
     state.cluster_by_id(lost).ok_or(Error::NoSuchCluster(lost))?;
     // A tenant that has moved away and runs elsewhere loses only its old volumes.
-    let serves_here = |tenant: &Tenant| tenant.is_served_by(lost);
+    let serves_here = |tenant: &Tenant| tenant.is_served_by(lost) && !tenant.spec.is_spare();
     let mut tenants: Vec<Tenant> = state.tenants_of_cluster(lost).filter(serves_here).collect();
     // Tenants with data start only if its loss is accepted, so they must not take the room of tenants that start in any case.
     tenants.sort_by_cached_key(|tenant| (has_data(state, tenant, lost), Reverse(tenant.spec.priority)));

@@ -10,6 +10,7 @@ use crate::model::shared_storage::SharedStorage;
 use crate::model::{ClusterId, Millis, PoolPolicy};
 use crate::rules::headroom::Average;
 use crate::rules::shared_storage::usable_storage;
+use crate::rules::sleep::too_many_awake;
 
 const MILLIS_PER_HOUR: u64 = 3_600_000;
 const HOURS_PER_MONTH: u64 = 730;
@@ -38,6 +39,8 @@ pub(super) struct Host<'a> {
     pub(super) ceiling: Load,
     pub(super) is_source: bool,
     pub(super) is_target: bool,
+    /// Whether too many sleepers are awake, so that the others may move to later pools.
+    pub(super) spills: bool,
     /// Whether the fuller of two equally good targets is preferred.
     pub(super) packs: bool,
     /// The number of pools that are filled earlier.
@@ -73,6 +76,7 @@ pub(super) fn hosts<'a>(task: &Task<'a>, settled: &Ledger, hard: &Ledger, averag
             ceiling: site.limits().minus(&held).least(&soft_limits(task, site)),
             is_source: task.is_source(cluster, site),
             is_target: hard.is_open(cluster) && held.is_within(&site.limits()) && task.exclusion(cluster, site).is_none(),
+            spills: task.reason().is_none() && too_many_awake(task.state, cluster).is_some(),
             packs: task.style == Style::Free && (site.policy == PoolPolicy::Pack || task.goals.fewer_clusters > 0),
             rank: ranks.range(..rank_of(site)).count(),
             region: *regions.entry((&site.spec.provider, &site.spec.region)).or_insert(next_region),

@@ -20,11 +20,11 @@ pub(super) fn destination(moving: &Moving) -> Binding {
     if moving.stage == Stage::RollBack { moving.source } else { moving.target }
 }
 
-/// Examines a tenant that has a place in `cluster`. Returns `None` if the tenant leaves this cluster even without a plan.
+/// Examines a tenant that has a place in `cluster`. Returns `None` if the tenant leaves this cluster even without a plan, or is a spare.
 fn examine(task: &Task<'_>, cluster: ClusterId, tenant: Tenant) -> Option<Examined> {
     let state = task.state;
     let binding = if let Phase::Moving(moving) = &tenant.phase { destination(moving) } else { tenant.phase.binding()? };
-    if binding.cluster != cluster || state.queued_move(tenant.id).is_some() {
+    if binding.cluster != cluster || state.queued_move(tenant.id).is_some() || tenant.spec.is_spare() {
         return None;
     }
     let events = state.events_of(tenant.id).0;
@@ -44,6 +44,7 @@ fn examine(task: &Task<'_>, cluster: ClusterId, tenant: Tenant) -> Option<Examin
         restart: predicted_restart(state, &tenant).unwrap_or(UNKNOWN_RESTART),
         avoided: obstacles.iter().filter(|(side, _, _)| *side == Side::Target).map(|(_, at, _)| *at).chain(blocked).collect(),
         stays: why_it_stays(task, &tenant, binding, last_move, reported),
+        is_stopped: !state.is_awake(&tenant),
         tenant,
     })
 }

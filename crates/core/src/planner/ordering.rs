@@ -68,7 +68,7 @@ pub(super) fn choose_canaries(layout: &mut Layout<'_>, best: &mut Best) {
         return;
     }
     // A hibernated tenant does not start, so it shows nothing about the new version.
-    leaving.retain(|tenant| !layout.candidate(*tenant).examined.is_hibernated());
+    leaving.retain(|tenant| !layout.candidate(*tenant).examined.is_stopped);
     leaving.sort_by_key(|tenant| {
         let examined = &layout.candidate(*tenant).examined;
         (examined.tenant.spec.priority, examined.bytes, *tenant)
@@ -89,7 +89,7 @@ fn order(layout: &mut Layout<'_>, wanted: &[Shift]) -> (i64, Vec<Shift>) {
     wanted.sort_by_cached_key(|shift @ &(tenant, target)| {
         let gain = layout.relief(tenant) - layout.problem.toll(layout.candidate(tenant), target);
         let (examined, wait) = (&layout.candidate(tenant).examined, layout.problem.wait_minutes(layout.candidate(tenant), target));
-        (stage(layout, *shift), wait, !examined.is_hibernated(), Reverse(gain), examined.bytes, tenant)
+        (stage(layout, *shift), wait, !examined.is_stopped, Reverse(gain), examined.bytes, tenant)
     });
     let mut best = (0, Vec::new());
     for _ in 0..MAX_ATTEMPTS {

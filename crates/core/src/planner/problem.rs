@@ -24,6 +24,8 @@ use crate::schedule::choose_shard;
 const MAX_BAR: u64 = units(10_000_000);
 /// What a move into a later pool costs for each pool that it skips. It outweighs the default goals, as the order of pools does in placement.
 const LATER_POOL: i64 = Points::whole(100_000).0;
+/// What a sleeper's move into a later pool costs. Of the default goals, only relieving an overfull cluster outweighs it.
+const SPILL: i64 = Points::whole(2500).0;
 /// What it costs to move a tenant that need not leave, in a plan that empties a cluster. Such a move pays only if it makes room.
 const BYSTANDER: i64 = Points::whole(10_000_000).0;
 /// What each `PreferNoSchedule` taint that a tenant does not tolerate adds to the bar, in points. A preference adds its weight.
@@ -60,6 +62,8 @@ pub(super) struct Candidate {
     pub(super) home: usize,
     pub(super) need: Load,
     pub(super) must_leave: bool,
+    /// Whether the tenant may move to a later pool; see [`Host::spills`].
+    spills: bool,
     /// Whether other tenants decide where this tenant may go, so that only the ledger can check a target.
     pub(super) is_entangled: bool,
     pub(super) is_canary: bool,
@@ -95,8 +99,8 @@ struct Liking {
 /// What a profile depends on. The owner matters only if clusters are dedicated.
 type ProfileKey = (Arc<Constraints>, PodSize, Option<Owner>, OwnWindows);
 
-/// A profile, a load, the rank and the region of the tenant's cluster, and that cluster if it shares storage.
-type ShapeKey = (usize, Load, usize, usize, Option<usize>);
+/// A profile, a load, the rank and the region of the tenant's cluster, that cluster if it shares storage, and [`Candidate::spills`].
+type ShapeKey = (usize, Load, usize, usize, Option<usize>, bool);
 
 /// The clusters and the candidates. Candidates are added cluster by cluster, when the search needs them.
 pub(super) struct Problem<'a> {
@@ -182,7 +186,12 @@ impl<'a> Problem<'a> {
     /// Whether a cluster is in a later pool than the candidate, and this kind of plan does not use later pools.
     #[inline]
     pub(super) fn is_too_late(&self, candidate: &Candidate, target: usize) -> bool {
-        self.hosts[target].rank > self.hosts[candidate.home].rank && self.task.emptied().is_none() && self.task.homecoming().is_none()
+        self.is_later(candidate, target) && !candidate.spills && self.task.emptied().is_none() && self.task.homecoming().is_none()
+    }
+
+    #[inline]
+    fn is_later(&self, candidate: &Candidate, target: usize) -> bool {
+        self.hosts[target].rank > self.hosts[candidate.home].rank
     }
 
     /// How much a candidate dislikes a cluster, in points. Only differences mean anything.
@@ -215,7 +224,7 @@ impl<'a> Problem<'a> {
     pub(super) fn surcharge(&self, candidate: &Candidate, target: usize) -> i64 {
         let waiting = i64::from(self.wait_minutes(candidate, target)) * WAITING_MINUTE;
         if self.task.emptied().is_none() {
-            return waiting;
+            return waiting + if candidate.spills && self.is_later(candidate, target) { SPILL } else { 0 };
         }
         waiting + self.hosts[target].rank as i64 * LATER_POOL + if candidate.must_leave { 0 } else { BYSTANDER }
     }
@@ -224,7 +233,8 @@ impl<'a> Problem<'a> {
         let (spec, home) = (&examined.tenant.spec, examined.cluster.row());
         let need = Load::new(spec.requests.total, 1);
         let (profile, host) = (self.profile_of(examined), &self.hosts[home]);
-        let shape = (profile, without_storage(need), host.rank, host.region, (!host.storage.is_empty()).then_some(home));
+        let spills = host.spills && examined.is_stopped;
+        let shape = (profile, without_storage(need), host.rank, host.region, (!host.storage.is_empty()).then_some(home), spills);
         let next_shape = self.shapes.len();
         let spendings = Route::ALL.map(|route| Spending {
             moves: 1,
@@ -235,6 +245,7 @@ impl<'a> Problem<'a> {
             examined: Rc::clone(examined),
             home,
             need,
+            spills,
             must_leave: self.task.must_leave(examined.cluster, examined.shard),
             is_entangled: self.books.is_entangled(spec) || (self.has_static_volumes && examined.bytes > 0),
             is_canary: self.task.goals.canaries.owners.contains(&spec.owner),
@@ -290,7 +301,7 @@ fn bar_of(task: &Task<'_>, examined: &Examined, spending: Spending) -> i64 {
     } else {
         let counted = spending.bytes.saturating_sub(large_bytes).saturating_mul(Bar::LARGE_FACTOR - 1).saturating_add(spending.bytes);
         [
-            units(per_move) / if examined.is_hibernated() { 2 } else { 1 },
+            units(per_move) / if examined.is_stopped { 2 } else { 1 },
             scaled(units(per_gib), counted, 1 << 30),
             stop(units(per_stop_second)),
             if task.style == Style::Direct { 0 } else { spending.money },

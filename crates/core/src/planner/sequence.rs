@@ -60,6 +60,10 @@ impl Sequence {
                 settled.add(&tenant.spec, Share::Full, target, shard);
             }
         }
+        // The leader purges the spares of a cordoned cluster.
+        for spare in state.spares().filter(|spare| task.emptied().is_some_and(|cluster| spare.is_served_by(cluster))) {
+            settled.remove_places(&spare.spec, &places(&spare));
+        }
         let [bytes, money] = [budget.bytes, budget.money_micros].map(|limit| limit.unwrap_or(u64::MAX));
         Self {
             moves: Vec::new(),
@@ -234,7 +238,7 @@ impl Sequence {
     fn describe(&self, layout: &Layout<'_>, (tenant, target): Shift, after: Vec<u32>, goal: Reason, gain: Points) -> Move {
         let (task, candidate) = (layout.problem.task, layout.candidate(tenant));
         let (examined, spending) = (&candidate.examined, layout.spending(tenant, target));
-        let copy = if examined.is_hibernated() { Millis(0) } else { last_copy(task.state.move_policy(), spending.bytes) };
+        let copy = if examined.is_stopped { Millis(0) } else { last_copy(task.state.move_policy(), spending.bytes) };
         let (reason, gain) = match (task.emptied(), candidate.must_leave) {
             (None, _) => (task.reason().unwrap_or(goal), gain),
             (Some(_), false) => (Reason::MakesRoom, Points(0)),

@@ -8,7 +8,7 @@ use super::calendar::Calendar;
 use super::{Error, Kind, Reason, Snapshot, StayReason};
 use crate::ledger::Site;
 use crate::model::goals::{Budget, Goals, Homecoming, MAX_WEIGHT};
-use crate::model::{Cluster, ClusterId, Desired, Millis, Name, Phase, PoolKind, ShardId, Tenant};
+use crate::model::{Cluster, ClusterId, Millis, Name, Phase, PoolKind, ShardId, Tenant};
 use crate::rules::migration::avoided_targets;
 use crate::state::State;
 
@@ -26,12 +26,8 @@ pub(super) struct Examined {
     pub(super) avoided: Vec<ClusterId>,
     /// Why the tenant may not move; `None` if it may.
     pub(super) stays: Option<StayReason>,
-}
-
-impl Examined {
-    pub(super) fn is_hibernated(&self) -> bool {
-        self.tenant.spec.desired != Desired::Running
-    }
+    /// Whether the tenant is hibernated or asleep, so that its move stops no pod.
+    pub(super) is_stopped: bool,
 }
 
 /// Which moves a plan may contain.

@@ -26,7 +26,8 @@ pub(crate) fn check_no_orphans(state: &State, cluster: &Cluster) -> Result<(), R
 }
 
 /// Rejects the deletion of a cluster that still has tenants, unless `forget` is set.
-pub(crate) fn check_delete(name: &Name, tenants: usize, forget: bool) -> Result<(), Rejection> {
+pub(crate) fn check_delete(state: &State, name: &Name, cluster: ClusterId, forget: bool) -> Result<(), Rejection> {
+    let tenants = state.tenants_with_objects_in(cluster).filter(|tenant| !tenant.spec.is_spare()).count();
     if tenants == 0 || forget {
         return Ok(());
     }

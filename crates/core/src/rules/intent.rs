@@ -2,7 +2,7 @@
 
 use super::migration::old_volumes;
 use super::shared_storage::{reattach_intent, vacated_of, volume_plan};
-use super::{routes, secret};
+use super::{routes, secret, sleep};
 use crate::model::backup::{Restore, RestoreStage};
 use crate::model::intent::{ClusterIntent, CopyIntent, Links, Refill, RestoreGuard, TenantIntent, VolumeIntent};
 use crate::model::migration::{OldCopy, Side, Stage};
@@ -66,8 +66,11 @@ pub fn of_tenant(state: &State, tenant: &Tenant, cluster: ClusterId) -> Option<T
         adoption: spec.adoption.clone(),
         refill,
         deny_egress: spec.deny_egress,
-        // Objects and volumes that a migration leaves behind are removed without an operator's approval.
-        removal_approved: role == Role::Absent && (is_left_behind || state.removal_approval(tenant.id, &place).is_some()),
+        sleep: sleep::intent(state, tenant),
+        spare: spec.spare.clone(),
+        // Objects and volumes that a migration leaves behind, and spares, are removed without an operator's approval.
+        removal_approved: role == Role::Absent
+            && (is_left_behind || spec.is_spare() || state.removal_approval(tenant.id, &place).is_some()),
         vacated: vacated_of(state, tenant.id),
         secrets: match role {
             Role::Absent => SecretsIntent::default(),

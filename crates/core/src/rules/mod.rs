@@ -33,6 +33,8 @@ pub mod hostnames;
 pub mod routes;
 pub mod secret;
 pub mod backup;
+pub mod sleep;
+pub mod spare;
 mod backup_policy;
 
 pub(crate) use backup_policy::{check_backup_policy, check_backups_supported, check_not_restoring, check_recovery_supported};

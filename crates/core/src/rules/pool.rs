@@ -3,6 +3,7 @@
 use super::capacity::billed_currency;
 use super::cluster::check_cluster_limits;
 use crate::model::capacity::Cloud;
+use crate::model::sleep::FULL_SHARE;
 use crate::model::{EgressPrice, FeatureLevel, Kind, MAX_QUANTITY, Name, PoolSpec, PutPool, Rejection, in_use, invalid};
 use crate::state::State;
 
@@ -44,6 +45,10 @@ pub(crate) fn check_pool(state: &State, PutPool { spec, egress, cloud, .. }: Put
     if spec.price_micros > MAX_QUANTITY {
         return Err(invalid("spec.price_micros", format!("must be at most {MAX_QUANTITY}")));
     }
+    if !(1..=FULL_SHARE).contains(&spec.sleep_share) {
+        return Err(invalid("spec.sleep_share", format!("must be from 1 to {FULL_SHARE}")));
+    }
+    super::sleep::check_supported(state, "spec.sleep_share", spec.sleep_share != FULL_SHARE)?;
     cloud.map_or(Ok(()), |cloud| check_cloud(state, spec, cloud))?;
     egress.map_or(Ok(()), |egress| check_egress(state, egress))
 }

@@ -32,13 +32,18 @@ pub fn resolve(state: &State, spec: &mut TenantSpec) -> Result<(), Rejection> {
     check_constraints(&spec.constraints)?;
     check_names(state, class, spec)?;
     super::check_recovery_supported(state, "spec.deny_egress", spec.deny_egress)?;
+    super::sleep::check_supported(state, "spec.sleep", spec.sleep_after.is_some())?;
     super::check_backup_policy(state, spec.backup.as_deref().or(class.backup.as_ref()), Some(spec))?;
     spec.requests = requests_of(class, spec)?;
     Ok(())
 }
 
 pub(super) fn find_class<'a>(state: &'a State, name: &Name, version: &str) -> Result<&'a ClassVersion, Rejection> {
-    state.class(name.as_str(), version).map(|class| &**class).ok_or_else(|| not_found(Kind::Class, &format!("{name}@{version}")))
+    state
+        .class(name.as_str(), version)
+        .map(|class| &**class)
+        .filter(|_| !state.is_retired(name, version))
+        .ok_or_else(|| not_found(Kind::Class, &format!("{name}@{version}")))
 }
 
 fn check_names(state: &State, class: &ClassVersion, spec: &TenantSpec) -> Result<(), Rejection> {

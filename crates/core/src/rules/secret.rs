@@ -94,6 +94,7 @@ pub fn recipients(state: &State, tenant: &Tenant) -> Result<Vec<PublicKey>, Reje
     if matches!(tenant.phase, Phase::Pending { .. }) {
         return Err(refused("it has no cluster yet, and a secret is encrypted for a cluster: try again when it is placed".to_owned()));
     }
+    super::spare::check_not_spare(tenant)?;
     if tenant.phase.is_deleted() {
         return Err(refused("it is deleted: undelete it first".to_owned()));
     }

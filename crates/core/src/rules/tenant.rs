@@ -3,9 +3,11 @@
 use std::cmp::Ordering;
 
 use super::migration::{changes_shape, mounts_lost_volume, update_wait};
+use super::spare::check_not_spare;
 use super::{check_quota_with, find_class, short_volumes};
 use crate::ledger::{Ledger, Refusal};
 use crate::model::migration::{Deletion, Moving};
+use crate::model::spare::SPARE_OWNER;
 use crate::model::{
     Binding, Cluster, ClusterId, FeatureLevel, Kind, Name, Phase, Rejection, ShardId, Tenant, TenantSpec, in_use, invalid, not_found,
     places,
@@ -28,6 +30,9 @@ pub(crate) fn check_new(state: &State, spec: &TenantSpec) -> Result<(), Rejectio
     if state.has_tenant(spec.name.as_str()) {
         return Err(Rejection::AlreadyExists { kind: Kind::Tenant, name: spec.name.to_string() });
     }
+    if spec.owner.as_str() == SPARE_OWNER && !spec.is_spare() && state.level() >= FeatureLevel::SLEEP {
+        return Err(invalid("spec.owner", "is reserved for spares; choose another owner"));
+    }
     find_class(state, &spec.class, &spec.version).map(|_| ())
 }
 
@@ -37,6 +42,7 @@ pub(crate) fn find_tenant(state: &State, name: &Name) -> Result<Tenant, Rejectio
 
 /// Whether a new spec may replace a tenant's spec while the tenant stays in its place.
 pub(crate) fn check_update(state: &State, ledger: &Ledger, tenant: &Tenant, spec: &TenantSpec) -> Result<(), Rejection> {
+    check_not_spare(tenant)?;
     if tenant.spec.owner != spec.owner {
         return Err(invalid("spec.owner", format!("is {:?} and cannot be changed", tenant.spec.owner.as_str())));
     }

@@ -26,8 +26,14 @@ fn owner(number: u8) -> Owner {
 
 fn pool(number: u8) -> Pool {
     let policy = if number == 0 { PoolPolicy::Pack } else { PoolPolicy::Spread };
-    let spec =
-        PoolSpec { name: name(&format!("pool-{number}")), kind: PoolKind::Home, order: u32::from(number / 2), price_micros: 1, policy };
+    let spec = PoolSpec {
+        name: name(&format!("pool-{number}")),
+        kind: PoolKind::Home,
+        order: u32::from(number / 2),
+        price_micros: 1,
+        policy,
+        sleep_share: 100,
+    };
     Pool { spec, created: Revision::default(), changed: Revision::default() }
 }
 

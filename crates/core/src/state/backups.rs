@@ -14,10 +14,10 @@ impl State {
         self.records.backup_stores.values()
     }
 
-    /// The tenant's own policy, or else that of its class.
+    /// The tenant's own policy, or else that of its class. A spare has no backups.
     #[must_use]
     pub fn backup_policy<'a>(&'a self, spec: &'a TenantSpec) -> Option<&'a BackupPolicy> {
-        spec.backup.as_deref().or_else(|| self.class(spec.class.as_str(), &spec.version)?.backup.as_ref())
+        spec.backup.as_deref().or_else(|| self.class(spec.class.as_str(), &spec.version)?.backup.as_ref()).filter(|_| !spec.is_spare())
     }
 
     #[must_use]

@@ -5,13 +5,15 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::requests::LoadedRequests;
+use super::sleep::group_of;
 use super::tenants::{Collected, Loaded};
 use super::{Job, Packed, State};
 use crate::codec::CodecError;
 use crate::ledger::Claim;
+use crate::model::sleep::Tally;
 use crate::model::{
-    AffinityTerm, Cluster, ClusterEntry, ClusterId, FeatureLevel, GrowthRoom, Name, Place, Places, Policy, Resources, Revision, Timestamp,
-    places_in_phase, with_old_copies,
+    AffinityTerm, Cluster, ClusterEntry, ClusterId, Desired, FeatureLevel, GrowthRoom, Name, Phase, Place, Places, Policy, Resources,
+    Revision, Timestamp, places_in_phase, with_old_copies,
 };
 
 /// An unfinished state. Clusters, classes and other objects must be added before the tenants that refer to them.
@@ -36,6 +38,8 @@ struct LoadedTenant {
     places: Places,
     total: Resources,
     affinity: Vec<AffinityTerm>,
+    desired: Desired,
+    phase: Phase,
 }
 
 impl LoadedTenants {
@@ -54,7 +58,8 @@ impl LoadedTenants {
                 Some((_, _, tenants)) => *tenants += 1,
                 None => all.classes.push((spec.class, spec.version.to_owned(), 1)),
             }
-            all.tenants.push(LoadedTenant { indexed, places, total: spec.requests.total, affinity: spec.constraints.affinity });
+            let (total, affinity) = (spec.requests.total, spec.constraints.affinity);
+            all.tenants.push(LoadedTenant { indexed, places, total, affinity, desired: spec.desired, phase: facts.phase });
             bytes = rest;
         }
         Ok(all)
@@ -88,7 +93,7 @@ impl Builder {
             }
             self.state.classes.add_tenants(&class, &version, tenants);
         }
-        for LoadedTenant { indexed, places, total, affinity } in loaded.tenants {
+        for LoadedTenant { indexed, places, total, affinity, desired, phase } in loaded.tenants {
             let exists = |Place { binding, .. }: &Place| {
                 self.state.cluster_by_id(binding.cluster).is_some_and(|cluster| binding.shard.0 < cluster.shards)
             };
@@ -97,6 +102,9 @@ impl Builder {
             }
             let claim = Claim { name: indexed.name(), owner: indexed.owner(), total, affinity: &affinity };
             self.state.ledger_mut().add_without_refresh(claim, &places);
+            if let Some(group) = group_of(desired, None) {
+                self.state.sleepers.count(group, &phase, &places, total, Tally::plus);
+            }
             self.tenants.push(indexed);
         }
         Ok(())
@@ -133,6 +141,7 @@ impl Builder {
         self.state.ledger_mut().refresh_all();
         self.state.requests.fill(self.requests)?;
         self.state.tenants = self.tenants.finish(both)?;
+        self.state.count_sleep_records();
         Ok(self.state)
     }
 }

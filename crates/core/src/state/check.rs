@@ -21,6 +21,7 @@ impl State {
         self.check_parents(&mut problems);
         self.check_plans(&mut problems);
         self.check_groups(&mut problems);
+        self.check_sleep(&mut problems);
         problems
     }
 
@@ -75,6 +76,7 @@ impl State {
         let mut fresh = Ledger::default();
         for cluster in self.clusters.values() {
             fresh.put_cluster(cluster, self.pool(cluster.spec.pool.as_str()).map(|pool| &**pool));
+            fresh.set_credit(cluster.id, self.credit_of(cluster.id));
         }
         for tenant in self.tenants.iter().map(Packed::tenant) {
             fresh.add_places(&tenant.spec, &places(&tenant));

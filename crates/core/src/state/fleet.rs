@@ -38,6 +38,7 @@ impl State {
         self.cluster_ids.insert(cluster.spec.name.clone(), cluster.id);
         if let Some(before) = self.clusters.insert(cluster.id, cluster) {
             self.fenced -= u32::from(before.fenced);
+            self.update_credit(before.id);
         }
     }
 
@@ -65,9 +66,9 @@ impl State {
     pub(crate) fn put_pool(&mut self, pool: Arc<Pool>) {
         let name = pool.spec.name.clone();
         self.pools.insert(name.clone(), pool.clone());
-        let ledger = Arc::make_mut(&mut self.ledger);
-        for cluster in self.clusters.values().filter(|cluster| cluster.spec.pool == name) {
-            ledger.put_cluster(cluster, Some(&pool));
+        for cluster in self.clusters.clone().values().filter(|cluster| cluster.spec.pool == name) {
+            self.ledger_mut().put_cluster(cluster, Some(&pool));
+            self.update_credit(cluster.id);
         }
     }
 
@@ -83,6 +84,7 @@ impl State {
 
     /// Removes a class version that no tenant uses.
     pub(crate) fn remove_class(&mut self, name: &Name, version: &str) -> Option<Arc<ClassVersion>> {
+        self.records.retired_versions.remove(&(name.clone(), version.to_owned()));
         self.classes.remove(name, version)
     }
 }

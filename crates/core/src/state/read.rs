@@ -150,7 +150,11 @@ impl State {
             let principal = self.principals.name(event.principal)?.clone();
             Some(TenantEvent { time: event.time, revision: event.revision, principal, kind: event.kind })
         };
-        (events.into_iter().filter_map(named).collect(), dropped)
+        let mut events: Vec<TenantEvent> = events.into_iter().filter_map(named).collect();
+        for event in self.sleep_of(id).iter().flat_map(|sleep| &sleep.events) {
+            events.insert(events.partition_point(|other| other.revision <= event.revision), event.clone());
+        }
+        (events, dropped)
     }
 
     /// Volumes and trouble of a tenant, from its agent's last report.

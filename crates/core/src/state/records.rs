@@ -20,9 +20,11 @@ use crate::model::migration::{CopyProgress, FailedStarts, Migration, MoverSuppor
 use crate::model::notice::ShortVolumes;
 use crate::model::orphans::Orphans;
 use crate::model::plan::{PlanPolicy, PlannedMove, Run, StoredPlan};
-use crate::model::rollout::{FailedVersion, Member, RolledOut, Rollout, UntriedVersion};
+use crate::model::rollout::{FailedVersion, Member, ReleasedSleepers, RolledOut, Rollout, UntriedVersion};
 use crate::model::secret::{PublicKey, TenantSecrets};
 use crate::model::shared_storage::{ClusterStorage, Reattachment, Vacated, Way};
+use crate::model::sleep::{Peaks, Sleep};
+use crate::model::spare::Retired;
 use crate::model::static_volumes::StaticVolumes;
 use crate::model::{
     AwaitedOrders, ClaimedVolumes, ClusterEntry, ClusterId, ClusterInfo, DataClaim, Drain, EgressPrice, Incarnation, KnownDetails,
@@ -233,6 +235,14 @@ records! {
     backups: TenantId => Backups, tag 151, section 151, of [Tenant];
     /// Orphans from these places or earlier ones are stopped.
     lost_places: TenantId => LostPlace, tag 152, section 152, of [Tenant];
+    /// Tenants that may sleep. Change it only with [`super::State::put_sleep`].
+    sleep: TenantId => Sleep, tag 160, section 160, of [Tenant];
+    /// How much of the sleepers of each pool was awake.
+    peaks: Name => Peaks, tag 161, section 161, of [Pool];
+    /// The classes whose latest roll-outs have released their sleepers.
+    released_sleepers: Name => ReleasedSleepers, tag 162, section 162, of [];
+    /// Deleted class versions that spares still use, by class and version.
+    retired_versions: (Name, String) => Retired, tag 163, section 163, of [];
 }
 
 impl Records {

@@ -67,6 +67,7 @@ impl State {
         for id in members {
             self.records.rollout_members.remove(&(class.clone(), id));
         }
+        self.records.released_sleepers.remove(class);
         self.records.rollouts.remove(class);
     }
 

@@ -12,6 +12,7 @@ use super::history::History;
 use super::principals::Principals;
 use super::records::Records;
 use super::requests::Requests;
+use super::sleep::SleeperSums;
 use super::tenants::Tenants;
 use crate::ledger::Ledger;
 use crate::model::migration::{Migration, Stage};
@@ -44,6 +45,7 @@ pub struct State {
     pub(crate) principals: Principals,
     pub(crate) records: Records,
     pub(super) ledger: Arc<Ledger>,
+    pub(super) sleepers: SleeperSums,
     /// How many clusters have not reported since a restore.
     pub(super) fenced: u32,
     /// Deliberate fault, which the simulator must find: `apply` does not check placements again.
@@ -70,6 +72,7 @@ impl Default for State {
             principals: Principals::default(),
             records: Records::default(),
             ledger: Arc::default(),
+            sleepers: SleeperSums::default(),
             fenced: 0,
             #[cfg(feature = "sabotage")]
             unchecked: false,
@@ -129,12 +132,14 @@ impl State {
         if !matches!(tenant.phase, Phase::Bound { .. }) {
             self.records.remove_all_of(&Parent::Bound(tenant.id));
         }
+        self.recount_sleeper(before, Some(tenant));
         self.update_derived(before, Some(tenant));
     }
 
     /// Removes a tenant with all its records.
     pub(crate) fn remove_tenant(&mut self, id: TenantId) -> Option<Tenant> {
         let before = self.tenants.remove(id)?;
+        self.recount_sleeper(Some(&before), None);
         self.records.remove_all_of(&Parent::Tenant(id));
         self.update_derived(Some(&before), None);
         Some(before)

@@ -48,13 +48,14 @@ pub fn class(version: &str, cpu: u64) -> ClassVersion {
         retain: Millis(1000),
         values_schema: String::new(),
         backup: None,
+        spares: None,
         template: String::new(),
         created: Revision::default(),
     }
 }
 
 pub fn pool(text: &str) -> PoolSpec {
-    PoolSpec { name: name(text), kind: PoolKind::Home, order: 0, price_micros: 0, policy: PoolPolicy::Spread }
+    PoolSpec { name: name(text), kind: PoolKind::Home, order: 0, price_micros: 0, policy: PoolPolicy::Spread, sleep_share: 100 }
 }
 
 pub fn cluster(text: &str, cap: u32) -> ClusterSpec {

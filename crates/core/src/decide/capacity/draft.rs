@@ -30,22 +30,24 @@ pub(super) struct Rented<'a> {
     cluster: Cluster,
     /// What the ready nodes lack of their declared size, while `cluster` counts all nodes as declared.
     shortfall: Resources,
+    /// See [`Site::credit`].
+    credit: Resources,
 }
 
 impl<'a> Rented<'a> {
-    fn ordered(order: &'a Order, cloud: &'a Cloud, cluster: &Cluster, now: Timestamp) -> Self {
+    fn ordered(order: &'a Order, cloud: &'a Cloud, cluster: &Cluster, credit: Resources, now: Timestamp) -> Self {
         let (mut cluster, declared) = (cluster.clone(), cloud.resources_of(order.nodes));
         let reported = cluster.capacity.allocatable.saturating_add(std::mem::take(&mut cluster.growth).total);
         let is_on_its_way = order.waits_since.is_some() || now.since(order.arrived_at) < REPORT_DELAY;
         cluster.capacity.allocatable = if is_on_its_way { declared } else { reported.least(declared) };
         let counted_as_declared = if is_on_its_way && order.stage == OrderStage::Ready { order.ready_nodes().min(order.nodes) } else { 0 };
         let shortfall = cloud.resources_of(counted_as_declared).saturating_sub(reported);
-        Self { order: Some(order), cloud, nodes: order.nodes, pool: &order.pool, cluster, shortfall }
+        Self { order: Some(order), cloud, nodes: order.nodes, pool: &order.pool, cluster, shortfall, credit }
     }
 
     fn new(pool: &'a Name, cloud: &'a Cloud, id: ClusterId) -> Self {
         let cluster = Cluster::new(id, cloud.cluster_spec(pool.clone(), pool.clone()), Revision::default());
-        Self { order: None, cloud, nodes: 0, pool, cluster, shortfall: Resources::default() }
+        Self { order: None, cloud, nodes: 0, pool, cluster, shortfall: Resources::default(), credit: Resources::default() }
     }
 
     /// The cluster with a number of nodes.
@@ -59,14 +61,14 @@ impl<'a> Rented<'a> {
     }
 
     fn holds(&self, nodes: u32, used: Resources) -> bool {
-        !used.exceeds(limit_of(&self.with_nodes(nodes)))
+        !used.exceeds(self.limit_of(&self.with_nodes(nodes)))
     }
 
     /// The limit if the nodes have their declared size. Nodes that are down for a while do not change the result.
     fn limit_as_declared(&self, nodes: u32) -> Resources {
         let mut cluster = self.with_nodes(nodes);
         cluster.capacity.allocatable = self.cloud.resources_of(nodes);
-        limit_of(&cluster)
+        self.limit_of(&cluster)
     }
 
     /// The limit if the ready nodes have their reported size. With their declared size, a node could be cancelled that was ordered because
@@ -74,7 +76,7 @@ impl<'a> Rented<'a> {
     fn limit_as_reported(&self, nodes: u32) -> Resources {
         let mut cluster = self.with_nodes(nodes);
         cluster.capacity.allocatable = cluster.capacity.allocatable.saturating_sub(self.shortfall);
-        limit_of(&cluster)
+        self.limit_of(&cluster)
     }
 
     /// What the draft adds to the pool's committed capacity.
@@ -82,10 +84,10 @@ impl<'a> Rented<'a> {
         let committed = self.order.and_then(Order::committed_nodes);
         Size { clusters: u32::from(committed.is_none()), nodes: self.nodes.saturating_sub(committed.unwrap_or(0)) }
     }
-}
 
-fn limit_of(cluster: &Cluster) -> Resources {
-    Resources::from_array(Site::new(cluster, None).limit)
+    fn limit_of(&self, cluster: &Cluster) -> Resources {
+        Resources::from_array(Site::new(cluster, None).with_credit(self.credit).limit)
+    }
 }
 
 /// The facts of the largest cluster that a pool could rent.
@@ -121,7 +123,10 @@ pub(super) struct Draft<'a> {
 
 impl<'a> Draft<'a> {
     pub(super) fn new(state: &'a State, ledger: &Ledger, residents: &'a dyn Residents, now: Timestamp) -> Self {
-        let rented = |order: &'a Order| Some(Rented::ordered(order, state.cloud(&order.pool)?, state.cluster(order.name.as_str())?, now));
+        let rented = |order: &'a Order| {
+            let cluster = state.cluster(order.name.as_str())?;
+            Some(Rented::ordered(order, state.cloud(&order.pool)?, cluster, ledger.credit(cluster.id), now))
+        };
         let mut rented: Vec<Rented<'a>> = state.orders().filter(|order| order.is_active()).filter_map(rented).collect();
         let rank = |pool: &Name| state.pool(pool.as_str()).map(|pool| (pool.spec.order, pool.spec.price_micros));
         rented.sort_by_key(|rented| (rank(rented.pool), rented.cluster.id));

@@ -1,4 +1,4 @@
-//! Finds the tenants of draining clusters for which only rented clusters can have room.
+//! Finds the tenants of draining clusters, and the sleepers of overfull clusters, for which only rented clusters can have room.
 
 use std::collections::BTreeSet;
 
@@ -7,13 +7,16 @@ use super::draft::{Draft, Limits, REPORT_DELAY, could_take, pattern};
 use super::pass::MAX_WAITING;
 use crate::decide::WorkingCopy;
 use crate::decide::target::close;
+use crate::ledger::Ledger;
 use crate::model::migration::{AbortCause, Side};
+use crate::model::plan::RebalancerMode;
 use crate::model::shared_storage::Way;
-use crate::model::{EventKind, FeatureLevel, Millis, Name, Share, Tenant, TenantId, TenantSpec, Timestamp};
+use crate::model::{EventKind, FeatureLevel, Millis, Name, Phase, Share, Tenant, TenantId, TenantSpec, Timestamp};
 use crate::rules::group::{Trial, as_one_tenant, groups_of, may_have_companions};
 use crate::rules::maintenance::Schedule;
 use crate::rules::migration::{check_movable, held_by_trouble};
 use crate::rules::shared_storage::way_of_next_move;
+use crate::rules::sleep::too_many_awake;
 use crate::schedule::{self, PlacementCache};
 use crate::state::State;
 
@@ -28,8 +31,8 @@ pub(super) struct Demand {
 }
 
 impl WorkingCopy {
-    /// The demand of all drains that are not stopped.
-    pub(super) fn drained_without_room(&self, state: &State, now: Timestamp) -> Vec<Demand> {
+    /// The demand of all drains that are not stopped, and of the clusters in which too many sleepers are awake.
+    pub(super) fn drained_without_room(&self, state: &State, ledger: &Ledger, now: Timestamp) -> Vec<Demand> {
         let drained = state.drains().filter(|(_, drain)| !drain.is_stopped).flat_map(|(cluster, _)| {
             let is_due = move |tenant: &Tenant| match Schedule::of(state, Some(tenant), &[cluster]).check(now) {
                 Ok(()) => true,
@@ -38,7 +41,7 @@ impl WorkingCopy {
             let is_here = move |tenant: &Tenant| tenant.is_served_by(cluster);
             state.tenants_of_cluster(cluster).filter(move |tenant| is_here(tenant) && is_due(tenant))
         });
-        self.demand_of(state, drained, None, MAX_WAITING)
+        self.demand_of(state, ledger, drained.chain(surplus_sleepers(state)), None, MAX_WAITING)
     }
 
     /// The tenants for which a drain rents room, among `tenants` that find none now. Also returns messages about what is rented, or why not.
@@ -50,7 +53,7 @@ impl WorkingCopy {
     ) -> (BTreeSet<TenantId>, Vec<String>) {
         let (now, residents) = (state.time(), self.proposed.combined_with(state));
         let sources: BTreeSet<_> = tenants.iter().filter_map(|tenant| tenant.phase.binding()).map(|binding| binding.cluster).collect();
-        let demands = self.demand_of(state, tenants.into_iter(), way, usize::MAX);
+        let demands = self.demand_of(state, &self.ledger, tenants.into_iter(), way, usize::MAX);
         if demands.is_empty() {
             return Default::default();
         }
@@ -80,7 +83,14 @@ impl WorkingCopy {
     }
 
     /// Fills the own clusters with at most `limit` of the tenants, in a copy of the ledger. Returns the tenants that are left over.
-    fn demand_of(&self, state: &State, tenants: impl Iterator<Item = Tenant>, way: Option<Way>, limit: usize) -> Vec<Demand> {
+    fn demand_of(
+        &self,
+        state: &State,
+        ledger: &Ledger,
+        tenants: impl Iterator<Item = Tenant>,
+        way: Option<Way>,
+        limit: usize,
+    ) -> Vec<Demand> {
         let patterns: Vec<_> = state.clouds().map(|(pool, cloud)| pattern(pool, cloud)).collect();
         if state.level() < FeatureLevel::COMPLETE_DRAINS || patterns.is_empty() {
             return Vec::new();
@@ -91,7 +101,7 @@ impl WorkingCopy {
         if tenants.is_empty() {
             return Vec::new();
         }
-        let (mut ledger, mut cache, residents) = (self.ledger.clone(), PlacementCache::default(), self.proposed.combined_with(state));
+        let (mut ledger, mut cache, residents) = (ledger.clone(), PlacementCache::default(), self.proposed.combined_with(state));
         let sources: BTreeSet<_> = tenants.iter().filter_map(|tenant| tenant.phase.binding()).map(|binding| binding.cluster).collect();
         let unusable =
             state.clusters().filter(|it| it.rented.is_some() || sources.contains(&it.id) || state.move_obstacle(it.id).is_some());
@@ -128,6 +138,26 @@ impl WorkingCopy {
         }
         demands
     }
+}
+
+/// The sleepers that the rebalancer would move out of own clusters in which too many are awake: enough to cover the excess. Without the
+/// rebalancer, no sleeper would use the rented room.
+fn surplus_sleepers(state: &State) -> Vec<Tenant> {
+    let (ledger, mut surplus) = (state.ledger(), Vec::new());
+    let own = state.clusters().filter(|it| state.plan_policy().rebalancer.mode == RebalancerMode::Apply && it.rented.is_none());
+    for cluster in own.filter(|it| !it.spec.draining).map(|it| it.id).filter(|id| too_many_awake(state, *id).is_some()) {
+        let is_leaving = |tenant: &Tenant| matches!(tenant.phase, Phase::Moving(moving) if moving.source.cluster == cluster);
+        let (leaving, staying): (Vec<_>, Vec<_>) = state.tenants_of_cluster(cluster).partition(|it| is_leaving(it) || it.spec.is_spare());
+        let mut used = leaving.iter().fold(ledger.used(cluster), |used, tenant| used.saturating_sub(tenant.spec.requests.total));
+        for tenant in staying.into_iter().filter(|tenant| !state.is_awake(tenant) && !tenant.phase.is_deleted()) {
+            if !used.exceeds(ledger.limit(cluster)) {
+                break;
+            }
+            used = used.saturating_sub(tenant.spec.requests.total);
+            surplus.push(tenant);
+        }
+    }
+    surplus
 }
 
 /// Whether a drain could copy a tenant to a new cluster.

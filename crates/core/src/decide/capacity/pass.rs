@@ -7,6 +7,7 @@ use super::draft::{self, Draft, Limits};
 use super::expected::Expected;
 use crate::decide::working_copy::Decided;
 use crate::decide::{Decision, WorkingCopy, admission, headroom_to_keep};
+use crate::ledger::Ledger;
 use crate::model::capacity::{CapacityAsk, CapacityCommand, OrderStage, PoolReport};
 use crate::model::{Command, FeatureLevel, Millis, Tenant, TenantSpec, Timestamp, WhenShort};
 use crate::rules::capacity::{check_capacity_ask, held_report, is_new_order_report, overrun_clusters};
@@ -62,9 +63,11 @@ impl WorkingCopy {
     }
 
     fn follow_demand(&mut self, state: &State, now: Timestamp) -> Vec<CapacityCommand> {
-        let waiting = self.waiting_for_capacity(state);
-        let drained = self.drained_without_room(state, now);
-        let expected = Expected::new(state, &self.ledger, &mut self.renting.measured, now);
+        // Spares yield their room, so they are no reason to rent.
+        let ledger = self.ledger_without_spares(state, now);
+        let waiting = self.waiting_for_capacity(state, &ledger);
+        let drained = self.drained_without_room(state, &ledger, now);
+        let expected = Expected::new(state, &ledger, &mut self.renting.measured, now);
         let residents = self.proposed.combined_with(state);
         let mut draft = Draft::new(state, &self.ledger, &residents, now);
         self.renting.pods.update(state);
@@ -86,7 +89,7 @@ impl WorkingCopy {
     }
 
     /// The waiting tenants that only more capacity can help, in the order of the queue.
-    fn waiting_for_capacity<'a>(&mut self, state: &'a State) -> Vec<&'a TenantSpec> {
+    fn waiting_for_capacity<'a>(&mut self, state: &'a State, ledger: &Ledger) -> Vec<&'a TenantSpec> {
         let patterns: Vec<_> = state.clouds().map(|(pool, cloud)| draft::pattern(pool, cloud)).collect();
         let residents = self.proposed.combined_with(state);
         let waiting = state.pending_tenants().take(MAX_EXAMINED).filter(|tenant| {
@@ -97,7 +100,7 @@ impl WorkingCopy {
         let fits_nowhere = |tenant: &&Arc<Tenant>| {
             // A rented cluster does not help a tenant that the policy refuses for lack of headroom.
             let survive = headroom_to_keep(state, tenant).filter(|survive| survive.when_short == WhenShort::Spill);
-            admission::place(&mut self.cache, &self.ledger, &residents, &tenant.spec, survive).is_err()
+            admission::place(&mut self.cache, ledger, &residents, &tenant.spec, survive).is_err()
         };
         waiting.take(MAX_WAITING).filter(fits_nowhere).map(|tenant| &tenant.spec).collect()
     }

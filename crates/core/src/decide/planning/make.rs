@@ -244,7 +244,7 @@ fn notes_on_rent(state: &State, cluster: ClusterId, name: &Name, proposal: &Prop
 /// a place.
 fn add_casualties(state: &State, plan: &mut Plan, lost: ClusterId, casualties: &[Casualty]) -> Result<(), Rejection> {
     let by_id: BTreeMap<_, _> = casualties.iter().map(|casualty| (casualty.id, casualty)).collect();
-    for tenant in state.tenants_of_cluster(lost) {
+    for tenant in state.tenants_of_cluster(lost).filter(|tenant| !tenant.spec.is_spare()) {
         let (casualty, has_data) = (by_id.get(&tenant.id), has_data(state, &tenant, lost));
         let starts_empty = casualty.filter(|casualty| !matches!(casualty.data, Data::OlderCopy(_)));
         let target = starts_empty.and_then(|casualty| casualty.restart_in).filter(|_| matches!(tenant.phase, Phase::Bound { .. }));

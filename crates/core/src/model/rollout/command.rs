@@ -140,4 +140,6 @@ pub enum RolloutStep {
     Await(TenantId),
     /// Request the backup of a waiting member; in an undo, begin its restore. Requires [`crate::model::FeatureLevel::RECOVERY`].
     Backup(TenantId),
+    /// Let the waiting sleepers get the version without waking. Requires [`crate::model::FeatureLevel::SLEEP`].
+    ReleaseSleepers,
 }

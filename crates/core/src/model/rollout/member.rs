@@ -59,7 +59,7 @@ pub enum MemberStatus {
         /// Since when.
         since: Timestamp,
     },
-    /// Changed, but no agent will report it as ready: it is hibernated, pending, or in a cluster without an agent.
+    /// Changed, but no agent will report it as ready: it is hibernated, asleep, pending, or in a cluster without an agent.
     Unverified,
     /// Blocked, or not ready in time. The member may still become ready.
     Failed {

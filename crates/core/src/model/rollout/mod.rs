@@ -10,4 +10,4 @@ pub use member::{Member, MemberStatus, Relapse};
 pub use options::{BasisPoints, Cohort, FailureLimit, MAX_COHORTS, RolloutOptions};
 pub use record::{FailedVersion, RolledOut, Rollout, RolloutState, Skip};
 
-pub(crate) use record::UntriedVersion;
+pub(crate) use record::{ReleasedSleepers, UntriedVersion};

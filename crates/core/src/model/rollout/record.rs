@@ -25,7 +25,7 @@ pub struct Rollout {
     /// Position of the last cohort that has begun.
     pub cohort: u8,
     pub state: RolloutState,
-    /// When the state last changed.
+    /// When the state last changed. From [`crate::model::FeatureLevel::SLEEP`] on, also when a cohort began.
     pub state_since: Timestamp,
     /// When the roll-out began.
     pub started_at: Timestamp,
@@ -104,6 +104,12 @@ impl RolledOut {
 /// Marks a tenant whose agent has not reported it as ready since its class or version changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum UntriedVersion {
+    V1,
+}
+
+/// Marks a roll-out whose last cohort has passed, so that its sleepers get the version.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum ReleasedSleepers {
     V1,
 }
 

@@ -9,7 +9,7 @@ use crate::state::State;
 pub(crate) fn check_new_tenant(state: &State, NewTenant { source, spec, point }: &NewTenant) -> Result<TenantSpec, Rejection> {
     check_fence(state)?;
     let (class, version) = point.class.clone();
-    let mut spec = TenantSpec { class, version, deadline: None, ..spec.clone() };
+    let mut spec = TenantSpec { class, version, deadline: None, spare: None, ..spec.clone() };
     check_new(state, &spec)?;
     match source {
         Source::Repository { store, .. } => _ = state.backup_store(store).ok_or_else(|| not_found(Kind::BackupStore, store.as_str()))?,

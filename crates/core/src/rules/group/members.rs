@@ -20,7 +20,7 @@ pub(crate) fn may_have_companions(state: &State, spec: &TenantSpec) -> bool {
 /// The tenants of a cluster that may belong to a group. Deleted tenants and tenants with a move in the queue are left out.
 pub(crate) fn possible_members(state: &State, cluster: ClusterId) -> Vec<Tenant> {
     let is_here = |tenant: &Tenant| match tenant.phase {
-        Phase::Bound { .. } => true,
+        Phase::Bound { .. } => !tenant.spec.is_spare(),
         Phase::Moving(moving) => moving.deletion.is_none() && moving.serving().cluster == cluster,
         Phase::Pending { .. } | Phase::Releasing { .. } | Phase::Retained { .. } | Phase::Purging { .. } => false,
     };

@@ -45,8 +45,11 @@ impl State {
         if self.cluster_by_id(cluster).is_none_or(|cluster| !cluster.has_agent) {
             return 0;
         }
+        let is_closed = self.cluster_by_id(cluster).is_some_and(|cluster| cluster.spec.is_closed());
         let places = self.tenants_of_cluster(cluster).filter_map(|tenant| match tenant.phase {
             Phase::Releasing { binding, .. } => Some(binding),
+            // The leader is about to purge it.
+            Phase::Bound { binding, .. } if is_closed && tenant.spec.is_spare() => Some(binding),
             Phase::Moving(moving) => (moving.deletion.is_some() && moving.may_run()).then(|| moving.serving()),
             Phase::Pending { .. } | Phase::Bound { .. } | Phase::Retained { .. } | Phase::Purging { .. } => None,
         });

@@ -57,7 +57,7 @@ pub(crate) fn doubt_about_target(state: &State, tenant: &Tenant, now: Timestamp)
     let recent = state.migrations().filter(|(id, record)| *id != tenant.id && now.since(record.stage_since) < OBSTACLE_LASTS);
     let (mut failed_at, mut proved_at, mut trying) = (None, None, None);
     for (other, record) in recent.filter_map(|(id, record)| Some((state.tenant_by_id(id)?, record))) {
-        let is_like = other.spec.class == tenant.spec.class && other.spec.desired == Desired::Running && !other.phase.is_deleted();
+        let is_like = other.spec.class == tenant.spec.class && state.is_awake(&other) && !other.phase.is_deleted();
         let (Phase::Moving(moving), true) = (other.phase, is_like) else { continue };
         let doubt = |what: &str| Some(format!("tenant {} of its class {what}", other.spec.name));
         let has_arrived = !moving.is_return && moving.target.cluster == own.target.cluster;

@@ -44,7 +44,9 @@ fn failing<'a>(state: &'a State, tenant: &Tenant) -> Option<(Moving, &'a Migrati
     let events = state.events_of(tenant.id).0;
     let since_move = || events.iter().filter(|event| event.revision > record.id);
     // The only change of the spec that leaves the way back open is that of the desired state.
-    let woken = since_move().filter(|event| matches!(event.kind, EventKind::SpecChanged(_) | EventKind::Undeleted)).map(|event| event.time);
+    let woken = since_move()
+        .filter(|event| matches!(event.kind, EventKind::SpecChanged(_) | EventKind::Undeleted | EventKind::Woke))
+        .map(|event| event.time);
     let is_early = trouble.since < woken.fold(record.stage_since, Timestamp::max).after(TRIAL).after(waited);
     let has_other_secrets = since_move().any(|event| matches!(event.kind, EventKind::SecretSet(_) | EventKind::SecretDeleted(_)));
     let is_unchanged = || !has_other_secrets && !was_changed_in(state, tenant, record);
@@ -92,11 +94,11 @@ pub(super) fn awaits_start(state: &State, tenant: &Tenant, soak_end: SoakEnd, no
     }
 }
 
-/// [`awaits_start`] for the source of a tenant's migration. A hibernated tenant also waits while its class fails in the target.
+/// [`awaits_start`] for the source of a tenant's migration. A hibernated or sleeping tenant also waits while its class fails in the target.
 pub(crate) fn source_awaits_start(state: &State, tenant: &Tenant, now: Timestamp) -> bool {
     with_way_back(state, tenant).is_some_and(|(moving, record)| {
         let is_due = record.soak_end == SoakEnd::OnTime && now >= record.stage_since.after(record.soak());
-        let is_untried = tenant.spec.desired != Desired::Running && !tenant.phase.is_deleted();
+        let is_untried = !state.is_awake(tenant) && !tenant.phase.is_deleted();
         awaits_start(state, tenant, record.soak_end, now) || (is_due && is_untried && class_fails_in(state, tenant, moving.target.cluster))
     })
 }

@@ -35,6 +35,6 @@ pub(super) fn rescued_by<'a>(state: &'a State, id: TenantId, copy: &TenantFacts)
 pub(crate) fn has_data(state: &State, tenant: &Tenant, cluster: ClusterId) -> bool {
     let class = state.class(tenant.spec.class.as_str(), &tenant.spec.version);
     let counts_storage = state.level() >= FeatureLevel::OPERATED_DATA;
-    class.is_none_or(|class| !class.volumes.is_empty() || counts_storage && class.requests.total.storage.0 > 0)
-        || !state.volumes_in(tenant, cluster).is_empty()
+    let has_storage = class.is_none_or(|class| !class.volumes.is_empty() || counts_storage && class.requests.total.storage.0 > 0);
+    !tenant.spec.is_spare() && (has_storage || !state.volumes_in(tenant, cluster).is_empty())
 }

@@ -14,7 +14,12 @@ pub(crate) fn check_departure(state: &State, tenant: &Tenant, target: ClusterId,
     let binding = settled_place(state, tenant).ok_or(Rejection::Stale)?;
     let way = way.unwrap_or_else(|| way_of_next_move(state, tenant));
     let is_blocked = blocked_targets(state, tenant, way).iter().any(|(cluster, _)| *cluster == target);
-    if target == binding.cluster || is_blocked || why_source_is_needed(state, tenant).is_some() || state.restore_of(tenant.id).is_some() {
+    if target == binding.cluster
+        || is_blocked
+        || tenant.spec.is_spare()
+        || why_source_is_needed(state, tenant).is_some()
+        || state.restore_of(tenant.id).is_some()
+    {
         return Err(Rejection::Stale);
     }
     Ok(())
@@ -39,6 +44,7 @@ pub(crate) fn check_movable(state: &State, tenant: &Tenant) -> Result<Binding, R
         return refused("not every replica can move tenants yet; upgrade all replicas first");
     }
     crate::rules::check_not_restoring(state, tenant)?;
+    crate::rules::spare::check_not_spare(tenant)?;
     match tenant.phase {
         Phase::Bound { .. } if state.trouble_of(tenant.id).is_some_and(|trouble| trouble.why == UNFINISHED_COPY) => {
             refused(UNFINISHED_COPY)

@@ -6,7 +6,7 @@
 //! `apply` stores the prediction when the stop begins, so a change of these formulas needs a feature level.
 
 use crate::model::migration::{MeasuredStop, Migration, Moving, Prediction, Stage, Stops};
-use crate::model::{ClusterId, Desired, EventKind, FeatureLevel, Millis, Phase, Tenant, Timestamp};
+use crate::model::{ClusterId, EventKind, FeatureLevel, Millis, Phase, Tenant, Timestamp};
 use crate::state::State;
 
 /// Added to the upper end of a prediction: reports and log entries take about this much longer at times, however short a stop is.
@@ -43,7 +43,7 @@ impl Migration {
 /// tenant took to start after it was placed. `None` if this time is unknown, too.
 #[must_use]
 pub fn predicted_restart(state: &State, tenant: &Tenant) -> Option<Millis> {
-    if tenant.spec.desired != Desired::Running {
+    if !state.is_awake(tenant) {
         return Some(Millis(0));
     }
     state.records.restarts.get(&tenant.spec.class).and_then(|restarts| restarts.median()).or_else(|| first_start(state, tenant))
@@ -64,7 +64,7 @@ pub fn predicted_stop(state: &State, tenant: &Tenant) -> Option<Prediction> {
     if let Some(kept) = own.and_then(|stops| stops.prediction_of(record.id)).filter(|_| moving.stage > Stage::PreCopy) {
         return Some(kept);
     }
-    let own = own.filter(|_| tenant.spec.desired == Desired::Running);
+    let own = own.filter(|_| state.is_awake(tenant));
     let (round, target) = (record.predicted_copy()?.0, moving.target.cluster);
     // The first round copies everything and waits for its pods, so it says nothing about the last copy.
     let changes = if record.verified_round()?.number > 1 { round } else { 0 };
@@ -81,7 +81,7 @@ pub fn predicted_stop(state: &State, tenant: &Tenant) -> Option<Prediction> {
         };
         return Some(Prediction { least: Millis(shortest - shortest / 4), expected: Millis(median), most, is_guess: false });
     }
-    let of_class = state.records.class_stops.get(&tenant.spec.class).filter(|_| tenant.spec.desired == Desired::Running);
+    let of_class = state.records.class_stops.get(&tenant.spec.class).filter(|_| state.is_awake(tenant));
     let restart = median(of_class.into_iter().flat_map(|stops| stops.like(target)).map(|stop| stop.restart.0));
     let restart = restart.unwrap_or_else(|| predicted_restart(state, tenant).unwrap_or_default().0);
     let expected = round.saturating_add(restart);

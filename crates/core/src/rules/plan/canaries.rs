@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::model::migration::Stage;
 use crate::model::plan::{MoveState, Plan, PlannedMove, Run, Setback};
-use crate::model::{ClusterId, Desired, FeatureLevel, Millis, Name, Phase, Tenant, TenantId, Timestamp, TroubleKind};
+use crate::model::{ClusterId, FeatureLevel, Millis, Name, Phase, Tenant, TenantId, Timestamp, TroubleKind};
 use crate::rules::migration::has_stopped_companion;
 use crate::state::State;
 
@@ -38,7 +38,7 @@ pub(crate) fn proof_before_stop(state: &State, id: TenantId, now: Timestamp) -> 
 
 /// Another running tenant of a plan that its move has stopped, and that is not ready in its target yet. Members of a group stop together.
 fn stopped_before(state: &State, plan: &Plan, id: TenantId) -> Option<Name> {
-    let is_running = |tenant: &Tenant| tenant.spec.desired == Desired::Running && !tenant.phase.is_deleted();
+    let is_running = |tenant: &Tenant| state.is_awake(tenant) && !tenant.phase.is_deleted();
     state.tenant_by_id(id).filter(|tenant| is_running(tenant) && !has_stopped_companion(state, id))?;
     let is_stopped = |it: &Tenant| matches!(it.phase, Phase::Moving(moving) if (Stage::Quiesce..=Stage::Activate).contains(&moving.stage));
     let mut others = plan.moves.iter().filter_map(|planned| state.tenant_by_id(planned.id)).filter(|it| is_running(it) && is_stopped(it));
@@ -83,7 +83,7 @@ pub(crate) fn proof(state: &State, plan: &Plan, run: &Run) -> Proof {
         if planned.is_canary && cluster == planned.source {
             return Proof::Refuted(planned.tenant.clone());
         }
-        if cluster != planned.target || tenant.spec.desired != Desired::Running {
+        if cluster != planned.target || !state.is_awake(&tenant) {
             continue;
         }
         match state.trouble_of(tenant.id).map(|trouble| trouble.kind) {
@@ -106,7 +106,7 @@ pub(crate) fn proof(state: &State, plan: &Plan, run: &Run) -> Proof {
 /// the present `wave`, and only if they depend on no other move, so that no two moves wait for each other.
 pub(crate) fn trials(state: &State, plan: &Plan, run: &Run, wave: u32) -> BTreeMap<(ClusterId, Name), Name> {
     let trying = plan.moves.iter().zip(&run.moves).filter_map(|(planned, outcome)| {
-        let tenant = state.tenant_by_id(planned.id).filter(|tenant| tenant.spec.desired == Desired::Running)?;
+        let tenant = state.tenant_by_id(planned.id).filter(|tenant| state.is_awake(tenant))?;
         let is_trying = match outcome {
             MoveState::Waiting => planned.wave == wave && planned.after.is_empty(),
             MoveState::Moving => true,

@@ -69,7 +69,7 @@ pub fn left_by_failover(state: &State, plan: &Plan, run: &Run) -> Option<LeftByF
     let mut ids: BTreeSet<_> = plan.moves.iter().map(|planned| planned.id).chain(plan.staying.iter().map(|stays| stays.id)).collect();
     // Tenants may have arrived since the plan was made.
     if state.cluster_by_id(lost).is_some_and(|cluster| cluster.silent) {
-        ids.extend(state.tenants_of_cluster(lost).filter(|it| it.is_served_by(lost)).map(|it| it.id));
+        ids.extend(state.tenants_of_cluster(lost).filter(|it| it.is_served_by(lost) && !it.spec.is_spare()).map(|it| it.id));
     }
     let mut left = LeftByFailover::default();
     for tenant in ids.into_iter().filter_map(|id| state.tenant_by_id(id)).filter(|tenant| !tenant.phase.is_deleted()) {
@@ -115,6 +115,7 @@ enum Presence {
 /// `None` if the tenant is elsewhere, and at most a copy of its volumes is here.
 fn presence(state: &State, plan: &Plan, tenant: &Tenant) -> Option<Presence> {
     let presence = match tenant.phase {
+        _ if tenant.spec.is_spare() => Presence::Deleted,
         Phase::Moving(moving) if moving.deletion.is_some() => Presence::Deleted,
         Phase::Moving(moving) if moving.stage < Stage::Activate && is_emptied(plan, moving.target) => return Some(Presence::Arrives),
         Phase::Moving(moving) if moving.stage < Stage::Activate => Presence::Leaves,

@@ -14,12 +14,20 @@ pub(super) enum Condition {
     Broken,
     /// It should run, and has no trouble.
     Healthy,
+    /// Like `Healthy`, but it would have to be woken.
+    Asleep,
     /// Like `Healthy`, but it moves, or its cluster is silent.
     Delayed,
     /// It has a trouble that no roll-out has caused.
     Troubled,
     /// No agent starts it: it is hibernated, pending, or in a cluster without an agent.
     NotStarted,
+}
+
+impl Condition {
+    pub(super) fn can_be_canary(self) -> bool {
+        matches!(self, Self::Healthy | Self::Asleep | Self::Delayed)
+    }
 }
 
 /// The tenants of a class, seen from one version.
@@ -46,12 +54,16 @@ impl Candidates {
             let is_suspect = failure.is_some() || matches!(latest_status(tenant), Some(MemberStatus::Failed { .. }));
             if !reports_readiness(state, tenant) {
                 Condition::NotStarted
-            } else if failure.is_some_and(|failure| failure.is_unready(tenant.id)) || (is_suspect && is_troubled) {
+            } else if failure.is_some_and(|failure| failure.is_unready(tenant.id) && !state.is_asleep(tenant.id))
+                || (is_suspect && is_troubled)
+            {
                 Condition::Broken
             } else if is_troubled {
                 Condition::Troubled
             } else if matches!(tenant.phase, Phase::Moving(_)) || silent_cluster(state, tenant).is_some() {
                 Condition::Delayed
+            } else if state.is_asleep(tenant.id) {
+                Condition::Asleep
             } else {
                 Condition::Healthy
             }
@@ -59,10 +71,11 @@ impl Candidates {
         let is_continued =
             state.level() >= FeatureLevel::FAILED_VERSIONS && latest.is_some_and(|latest| latest.version == version && !latest.is_undo);
         let (mut lacking, mut having, mut canaries) = (Vec::new(), 0, Vec::new());
-        for tenant in state.tenants_after(None).filter(|tenant| tenant.spec.class == *class && !tenant.phase.is_deleted()) {
+        for tenant in state.tenants_without_spares().filter(|tenant| tenant.spec.class == *class && !tenant.phase.is_deleted()) {
             if tenant.spec.version == version {
                 having += 1;
-                let is_unready = matches!(latest_status(&tenant), Some(MemberStatus::Changing { .. } | MemberStatus::Failed { .. }));
+                let is_unready = matches!(latest_status(&tenant), Some(MemberStatus::Changing { .. } | MemberStatus::Failed { .. }))
+                    || state.is_asleep(tenant.id) && state.has_untried_version(tenant.id);
                 let is_awaited = is_continued
                     && matches!(latest_status(&tenant), Some(MemberStatus::Changing { was_troubled: false, .. }))
                     && reports_readiness(state, &tenant);

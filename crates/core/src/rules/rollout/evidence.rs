@@ -48,7 +48,7 @@ pub fn evidence(state: &State, rollout: &Rollout, now: Timestamp) -> Evidence {
         tenant.spec.class == rollout.class && tenant.spec.version == rollout.version && cohort.is_some_and(|it| matches(state, it, tenant))
     };
     // Members come first, because one of them usually ends the search.
-    best(state, rollout, now, tenants().chain(state.tenants_after(None)).filter(is_selected))
+    best(state, rollout, now, tenants().chain(state.tenants_without_spares()).filter(is_selected))
 }
 
 fn best(state: &State, rollout: &Rollout, now: Timestamp, tenants: impl Iterator<Item = Tenant>) -> Evidence {

@@ -74,7 +74,7 @@ pub fn all_troubled_with(state: &State, class: &Name, version: &str) -> Vec<Tena
         is_new
             && state.trouble_of(tenant.id).is_some_and(|it| it.kind == TroubleKind::Waits && state.time().since(it.since) < TIME_TO_START)
     };
-    state.tenants_after(None).filter(|it| has_version(it, class, version) && has_trouble(state, it.id) && !is_starting(it)).collect()
+    state.tenants_without_spares().filter(|it| has_version(it, class, version) && has_trouble(state, it.id) && !is_starting(it)).collect()
 }
 
 /// If the latest roll-out of a class is an undo: the tenants that have returned from its version, and have a trouble.
@@ -102,7 +102,7 @@ pub fn troubled_canary(state: &State, class: &Name, version: &str) -> Option<Ten
     let canary = troubled_with(state, class, version)
         .chain(stopped)
         .find(|tenant| state.rolled_out(tenant.id).is_some_and(|rolled| !rolled.is_undo))?;
-    (!state.tenants_after(None).any(|tenant| has_version(&tenant, class, version) && runs_well(state, &tenant))).then_some(canary)
+    (!state.tenants_without_spares().any(|tenant| has_version(&tenant, class, version) && runs_well(state, &tenant))).then_some(canary)
 }
 
 /// Whether a tenant had a trouble with its present version when it was hibernated or deleted. A stop ends the trouble, but refutes nothing.
@@ -162,7 +162,7 @@ pub fn left_by_undo(state: &State, undo: &Rollout) -> Vec<Tenant> {
         Some(MemberStatus::Changing { .. } | MemberStatus::Ready { .. } | MemberStatus::Unverified) | None => false,
     };
     state
-        .tenants_after(None)
+        .tenants_without_spares()
         .filter(|tenant| has_failed_version(tenant) && !tenant.phase.is_purged() && !is_accounted_for(tenant))
         .collect()
 }

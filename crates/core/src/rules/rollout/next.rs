@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use super::evidence::TIME_TO_PROVE;
 use super::select::spec_with;
+use super::sleepers::{held_sleepers, stays_asleep};
 use super::versions::fingerprint;
 use super::{
     Evidence, Prepared, Progress, evidence, is_broken, is_stopped_by_move, is_troubled, prepared, reports_readiness, silent_cluster,
@@ -88,9 +89,10 @@ pub(crate) fn next_steps(state: &State, rollout: &Rollout, progress: &Progress, 
     if !verdicts.is_empty() || !is_running || progress.is_in_doubt() && !rollout.is_undo {
         return verdicts;
     }
-    let (steps, moving) = change_members(state, rollout, now);
+    let held = held_sleepers(state, rollout);
+    let (steps, moving) = change_members(state, rollout, &held, now);
     // Leave moving members behind only if another member has shown that the version works.
-    let left_behind = if progress.all.ready > 0 { moving } else { 0 };
+    let left_behind = held.len() as u32 + if progress.all.ready > 0 { moving } else { 0 };
     if !steps.is_empty() || progress.begun.waiting > left_behind || !progress.is_settled(now) {
         return steps;
     }
@@ -104,11 +106,26 @@ pub(crate) fn next_steps(state: &State, rollout: &Rollout, progress: &Progress, 
             Evidence::Sufficient if now < progress.canaries_soaked_at => Vec::new(),
             Evidence::Sufficient => vec![RolloutStep::BeginCohort(rollout.cohort + 1)],
             Evidence::Awaited(id) if is_unverified(id) => vec![RolloutStep::Await(id)],
-            Evidence::Awaited(_) => Vec::new(),
+            Evidence::Awaited(_) => wake_one(state, rollout, held, now),
             Evidence::Missing => vec![RolloutStep::Stop],
         };
     }
-    if progress.all.waiting > 0 { Vec::new() } else { vec![RolloutStep::Finish] }
+    match progress.all.waiting as usize {
+        0 => vec![RolloutStep::Finish],
+        waiting if waiting > held.len() => Vec::new(),
+        _ if progress.all.ready > 0 => vec![RolloutStep::ReleaseSleepers],
+        _ => wake_one(state, rollout, held, now),
+    }
+}
+
+/// Tries the version on one of the `held` sleepers, because no other tenant shows that it works.
+fn wake_one(state: &State, rollout: &Rollout, mut held: Vec<TenantId>, now: Timestamp) -> Vec<RolloutStep> {
+    let is_last = usize::from(rollout.cohort) + 1 == rollout.options.cohorts.len();
+    let counts = |id| is_last || state.member_of(&rollout.class, id).is_some_and(|member| member.cohort == rollout.cohort);
+    let can_start = |id| state.tenant_by_id(id).is_some_and(|tenant| delay(state, &tenant).is_none());
+    let Some(chosen) = held.iter().position(|id| counts(*id) && can_start(*id)) else { return Vec::new() };
+    held.remove(chosen);
+    change_members(state, rollout, &held, now).0
 }
 
 /// The unverified members that were woken or placed since, and are not ready. In a large class, some tenant is always starting, so the
@@ -188,11 +205,12 @@ fn leave_out(state: &State, rollout: &Rollout, id: TenantId, member: &Member) ->
     RolloutStep::Skip(id, Skip::Refused(Rejection::InUse { kind: Kind::Tenant, name, problem: "it was deleted".to_owned() }))
 }
 
-/// The steps for waiting members of the cohorts that have begun, and the number of such members that move.
-fn change_members(state: &State, rollout: &Rollout, now: Timestamp) -> (Vec<RolloutStep>, u32) {
+/// The steps for waiting members of the cohorts that have begun, and the number of such members that move. `held` is sorted, and left out.
+fn change_members(state: &State, rollout: &Rollout, held: &[TenantId], now: Timestamp) -> (Vec<RolloutStep>, u32) {
     let members = || state.members_of(&rollout.class);
     let mut waiting: Vec<_> =
         members().filter(|(_, member)| member.status == MemberStatus::Waiting && member.cohort <= rollout.cohort).collect();
+    waiting.retain(|(id, _)| held.binary_search(id).is_err());
     let changing =
         || members().filter(|(_, member)| matches!(member.status, MemberStatus::Changing { .. })).filter_map(|(_, member)| member.place);
     let mut busy = BTreeMap::<ClusterId, usize>::new();
@@ -230,7 +248,7 @@ fn change_members(state: &State, rollout: &Rollout, now: Timestamp) -> (Vec<Roll
         match delay(state, &tenant) {
             Some(Delay::Moves) => moving += 1,
             None if has_turn(place) && (!is_on_trial || rollout.is_undo || was_broken(id)) => {
-                is_on_trial |= was_broken(id);
+                is_on_trial |= was_broken(id) && !stays_asleep(state, rollout, id);
                 steps.extend(match (change(state, rollout, member, &tenant), prepared(state, rollout, &tenant, now)) {
                     (step @ RolloutStep::Skip(..), _) if state.restore_of(id).is_none() => Some(step),
                     (step, Ok(Prepared::Yes(_))) => Some(step),
@@ -238,7 +256,7 @@ fn change_members(state: &State, rollout: &Rollout, now: Timestamp) -> (Vec<Roll
                     (_, Ok(Prepared::Waits)) => None,
                     (_, Err(why)) => Some(RolloutStep::Skip(id, Skip::Refused(why))),
                 });
-                if let Some(place) = place.filter(|_| reports_readiness(state, &tenant)) {
+                if let Some(place) = place.filter(|_| reports_readiness(state, &tenant) && !stays_asleep(state, rollout, id)) {
                     *busy.entry(place.0).or_default() += 1;
                     only_shard = rollout.options.shard_by_shard.then_some(place);
                 }

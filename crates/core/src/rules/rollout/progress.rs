@@ -95,6 +95,10 @@ impl Progress {
             let mut tenants = soaking_members(state, rollout).map(|(tenant, _)| tenant);
             progress.silent = tenants.find(|tenant| silent_cluster(state, tenant).is_some()).map(|tenant| tenant.id);
         }
+        // The version has had its soak time. Sleepers keep waking with it, and would extend that time for ever.
+        if state.records.released_sleepers.get(&rollout.class).is_some() {
+            progress.soaked_at = Timestamp::default();
+        }
         if progress.begun.total() == 0 {
             progress.canaries_soaked_at = rollout.started_at.after(rollout.options.soak);
         }

@@ -2,6 +2,7 @@
 
 use super::is_stopped_by_move;
 use crate::model::rollout::{Member, MemberStatus, ReadyTenant};
+use crate::model::sleep::Order;
 use crate::model::{ClusterId, Desired, FeatureLevel, Name, Tenant};
 use crate::sabotage::{self, Fault};
 use crate::state::State;
@@ -32,6 +33,10 @@ pub(crate) fn member_becoming_ready(state: &State, cluster: ClusterId, seen: &Re
 
 /// Like [`member_becoming_ready`], for a report that the tenant is scaled to zero. A failure stays, because nothing has refuted it.
 pub(crate) fn member_becoming_idle(state: &State, cluster: ClusterId, seen: &ReadyTenant) -> Option<(Name, Member)> {
+    // The agent has yet to wake the tenant.
+    if state.sleep_of(seen.id).is_some_and(|sleep| matches!(sleep.order, Some((_, Order::Wake)))) {
+        return None;
+    }
     let is_awaited = |member: &Member| matches!(member.status, MemberStatus::Changing { .. }) && member.relapse.is_none();
     member_becoming_ready(state, cluster, seen).filter(|(_, member)| is_awaited(member) && state.level() >= FeatureLevel::FAILED_VERSIONS)
 }

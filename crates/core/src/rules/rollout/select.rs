@@ -63,7 +63,7 @@ pub fn select_with_retry(
         left.retain(|&(condition, id)| {
             let is_wanted = match cohort {
                 Cohort::Share(share) => {
-                    let adds_canary = !has_canary && position < last && matches!(condition, Condition::Healthy | Condition::Delayed);
+                    let adds_canary = !has_canary && position < last && condition.can_be_canary();
                     reached < share_of(all, *share) || adds_canary || condition == Condition::Broken
                 }
                 Cohort::Owner(_) | Cohort::Label { .. } => true,
@@ -75,7 +75,7 @@ pub fn select_with_retry(
             if selection.add(&tenant, version, position) {
                 reached += 1;
                 best = best.min(condition);
-                has_canary |= matches!(condition, Condition::Healthy | Condition::Delayed);
+                has_canary |= condition.can_be_canary();
             } else if is_repeated && canaries.is_empty() && was_taken_back(state, &tenant, version) {
                 // No other tenant takes its place: the version may have broken this one, and runs nowhere.
                 (reached, has_canary) = (reached + 1, true);
@@ -123,7 +123,7 @@ pub fn select_undo(state: &State, rollout: &Rollout, refusal: impl FnMut(&Tenant
 
 /// Rejects an owner or a label that no tenant of the class has. After such a typing error, the next cohort would begin without canaries.
 fn check_named_cohorts(state: &State, class: &Name, cohorts: &[Cohort]) -> Result<(), Rejection> {
-    let tenants = || state.tenants_after(None).filter(|tenant| tenant.spec.class == *class && !tenant.phase.is_deleted());
+    let tenants = || state.tenants_without_spares().filter(|tenant| tenant.spec.class == *class && !tenant.phase.is_deleted());
     let is_empty = |cohort: &Cohort| !matches!(cohort, Cohort::Share(_)) && !tenants().any(|tenant| matches(state, cohort, &tenant));
     let Some(position) = cohorts.iter().position(is_empty) else { return Ok(()) };
     let problem = format!("{} selects no tenant of class {class}; correct it, or leave it out", cohorts[position]);

@@ -1,0 +1,44 @@
+//! When sleepers get their version.
+//!
+//! A roll-out wakes only the sleepers that it needs as evidence. The others are released when the last cohort has passed, so a roll-out that
+//! stops never reaches them. They then get the version without waking, and start with it.
+
+use crate::model::TenantId;
+use crate::model::rollout::{MemberStatus, Rollout};
+use crate::state::State;
+
+/// The first of several cohorts wakes sleepers until it has tried this many tenants. More could use up the room that a pool reserves for
+/// awake sleepers.
+const CANARIES: usize = 20;
+
+/// Whether sleepers get their version now. An undo proves nothing, so it holds no sleeper back.
+pub(super) fn has_released_sleepers(state: &State, rollout: &Rollout) -> bool {
+    rollout.is_undo || state.records.released_sleepers.get(&rollout.class).is_some()
+}
+
+/// Whether a waiting member is held back because it sleeps. A member that has woken during the present cohort waits for the next cohort: in a
+/// large class, some tenant has always just woken, and the soak time would never end.
+#[must_use]
+pub fn awaits_release(state: &State, rollout: &Rollout, id: TenantId) -> bool {
+    let has_slept = state.sleep_of(id).is_some_and(|sleep| sleep.is_asleep || sleep.since > rollout.state_since);
+    has_slept && !has_released_sleepers(state, rollout)
+}
+
+/// Whether a member gets its version without waking.
+pub(crate) fn stays_asleep(state: &State, rollout: &Rollout, id: TenantId) -> bool {
+    state.is_asleep(id) && has_released_sleepers(state, rollout)
+}
+
+/// The members of the cohorts that have begun which are not changed now, sorted by uid.
+pub(super) fn held_sleepers(state: &State, rollout: &Rollout) -> Vec<TenantId> {
+    let (mut held, mut tried) = (Vec::new(), 0);
+    for (id, member) in state.members_of(&rollout.class).filter(|(_, member)| member.cohort <= rollout.cohort) {
+        match member.status {
+            MemberStatus::Waiting if awaits_release(state, rollout, id) => held.push(id),
+            MemberStatus::Waiting | MemberStatus::Changing { .. } | MemberStatus::Ready { .. } | MemberStatus::Failed { .. } => tried += 1,
+            MemberStatus::Unverified | MemberStatus::Skipped(_) => {}
+        }
+    }
+    let canaries = if rollout.cohort == 0 && rollout.options.cohorts.len() > 1 { CANARIES.saturating_sub(tried) } else { 0 };
+    held.split_off(canaries.min(held.len()))
+}

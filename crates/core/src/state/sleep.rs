@@ -1,0 +1,183 @@
+//! Sleep records, and what is derived from them: the sums of each cluster's sleepers, and its credit in the ledger.
+
+use imbl::OrdMap;
+
+use super::{Packed, State};
+use crate::model::sleep::{FULL_SHARE, Sleep, Sleepers, Tally};
+use crate::model::spare::spare_owner;
+use crate::model::{ClusterId, Desired, Name, Phase, Place, Resources, Share, Tenant, TenantId, places};
+
+/// The sums of one cluster.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Sums {
+    /// Tenants that run here, or would.
+    served: Sleepers,
+    /// Moving tenants that another cluster serves. They count in full here too, so they also earn credit.
+    visiting: Sleepers,
+}
+
+/// The sums of the clusters that have sleepers.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct SleeperSums(OrdMap<ClusterId, Sums>);
+
+/// Selects the tally in which a tenant counts.
+type Group = fn(&mut Sleepers) -> &mut Tally;
+
+pub(super) fn group_of(desired: Desired, record: Option<&Sleep>) -> Option<Group> {
+    Some(match (desired, record) {
+        (Desired::Hibernated | Desired::Archived, _) => |all| &mut all.hibernated,
+        (Desired::Running, Some(Sleep { is_asleep: true, .. })) => |all| &mut all.asleep,
+        (Desired::Running, Some(_)) => |all| &mut all.awake,
+        (Desired::Running, None) => return None,
+    })
+}
+
+impl SleeperSums {
+    /// Adds a tenant with [`Tally::plus`], or removes it with [`Tally::minus`].
+    pub(super) fn count(&mut self, group: Group, phase: &Phase, places: &[Place], total: Resources, change: fn(Tally, Tally) -> Tally) {
+        for Place { binding, .. } in places.iter().filter(|place| place.share == Share::Full) {
+            let sums = self.0.entry(binding.cluster).or_default();
+            let tally = group(if phase.binding() == Some(*binding) { &mut sums.served } else { &mut sums.visiting });
+            *tally = change(*tally, Tally::of(total));
+            if *sums == Sums::default() {
+                self.0.remove(&binding.cluster);
+            }
+        }
+    }
+}
+
+impl State {
+    /// The record of a tenant whose agent has reported that it may sleep. A deleted tenant keeps it until the tenant is reported as stopped.
+    #[must_use]
+    pub fn sleep_of(&self, id: TenantId) -> Option<&Sleep> {
+        self.records.sleep.get(&id)
+    }
+
+    #[must_use]
+    pub fn is_asleep(&self, id: TenantId) -> bool {
+        self.sleep_of(id).is_some_and(|sleep| sleep.is_asleep)
+    }
+
+    /// Whether a tenant is neither hibernated nor asleep. Only such a tenant is stopped by a move, and shows that it can start in the target.
+    pub(crate) fn is_awake(&self, tenant: &Tenant) -> bool {
+        tenant.spec.desired == Desired::Running && !self.is_asleep(tenant.id)
+    }
+
+    /// The sleepers that a cluster serves.
+    #[must_use]
+    pub fn sleepers_in(&self, cluster: ClusterId) -> Sleepers {
+        self.sleepers.0.get(&cluster).map(|sums| sums.served).unwrap_or_default()
+    }
+
+    #[must_use]
+    pub fn sleepers_of_pool(&self, pool: &Name) -> Sleepers {
+        let own = self.sleepers.0.iter().filter(|(id, _)| self.cluster_by_id(**id).is_some_and(|cluster| cluster.spec.pool == *pool));
+        own.map(|(_, sums)| sums.served).fold(Sleepers::default(), Sleepers::plus)
+    }
+
+    /// The sleepers that count in a cluster: also those that move into it, or have left it and may return.
+    pub(crate) fn counted_sleepers(&self, cluster: ClusterId) -> Sleepers {
+        self.sleepers.0.get(&cluster).map(|sums| sums.served.plus(sums.visiting)).unwrap_or_default()
+    }
+
+    /// The share of a cluster's pool, in percent.
+    pub(crate) fn sleep_share(&self, cluster: ClusterId) -> u32 {
+        self.cluster_by_id(cluster).and_then(|it| self.pool(it.spec.pool.as_str())).map_or(FULL_SHARE, |pool| pool.spec.sleep_share)
+    }
+
+    /// The room that a cluster gains by its pool's share. It is part of the ledger's limit.
+    #[must_use]
+    pub fn sleep_credit(&self, cluster: ClusterId) -> Resources {
+        self.ledger.credit(cluster)
+    }
+
+    /// The spares that no caller has taken, including those that are being purged. Sorted by uid.
+    pub fn spares(&self) -> impl Iterator<Item = Tenant> {
+        self.tenants_of_owner(&spare_owner()).filter(|tenant| tenant.spec.is_spare())
+    }
+
+    /// All tenants except spares, in the order of their names.
+    pub(crate) fn tenants_without_spares(&self) -> impl Iterator<Item = Tenant> {
+        self.tenants_after(None).filter(|tenant| !tenant.spec.is_spare())
+    }
+
+    /// Whether a class version is deleted, and only waits for the purge of its spares.
+    pub(crate) fn is_retired(&self, class: &Name, version: &str) -> bool {
+        self.records.retired_versions.len() > 0 && self.records.retired_versions.get(&(class.clone(), version.to_owned())).is_some()
+    }
+
+    /// Replaces or removes a tenant's record.
+    pub(crate) fn put_sleep(&mut self, tenant: &Tenant, record: Option<Sleep>) {
+        self.count_sleeper(tenant, Tally::minus);
+        self.records.sleep.set(tenant.id, record);
+        self.count_sleeper(tenant, Tally::plus);
+        places(tenant).iter().for_each(|place| self.update_credit(place.binding.cluster));
+    }
+
+    /// Follows a change of a tenant. Must be called before the records of a dropped tenant are removed.
+    pub(super) fn recount_sleeper(&mut self, before: Option<&Tenant>, after: Option<&Tenant>) {
+        let was_counted = before.is_some_and(|before| self.count_sleeper(before, Tally::minus));
+        if let Some((before, after)) = before.zip(after).filter(|_| was_counted)
+            && !keeps_record(before, after)
+        {
+            self.records.sleep.remove(&after.id);
+        }
+        if after.is_some_and(|after| self.count_sleeper(after, Tally::plus)) || was_counted {
+            before.into_iter().chain(after).flat_map(places).for_each(|place| self.update_credit(place.binding.cluster));
+        }
+    }
+
+    /// Returns whether the tenant is a sleeper.
+    fn count_sleeper(&mut self, tenant: &Tenant, change: fn(Tally, Tally) -> Tally) -> bool {
+        let Some(group) = group_of(tenant.spec.desired, self.sleep_of(tenant.id)) else { return false };
+        self.sleepers.count(group, &tenant.phase, &places(tenant), tenant.spec.requests.total, change);
+        true
+    }
+
+    pub(super) fn credit_of(&self, cluster: ClusterId) -> Resources {
+        self.counted_sleepers(cluster).credit(self.sleep_share(cluster))
+    }
+
+    pub(super) fn update_credit(&mut self, cluster: ClusterId) {
+        let credit = self.credit_of(cluster);
+        if credit != self.ledger.credit(cluster) {
+            self.ledger_mut().set_credit(cluster, credit);
+        }
+    }
+
+    /// Completes the sums of a snapshot, which has counted only the hibernated tenants so far.
+    pub(super) fn count_sleep_records(&mut self) {
+        for id in self.records.sleep.iter().map(|(id, _)| *id).collect::<Vec<_>>() {
+            self.tenant_by_id(id).inspect(|tenant| _ = self.count_sleeper(tenant, Tally::plus));
+        }
+        self.sleepers.0.clone().keys().for_each(|cluster| self.update_credit(*cluster));
+    }
+
+    pub(super) fn check_sleep(&self, problems: &mut Vec<String>) {
+        let mut fresh = SleeperSums::default();
+        for tenant in self.tenants.iter().map(Packed::tenant) {
+            let (spec, record) = (&tenant.spec, self.sleep_of(tenant.id));
+            if let Some(group) = group_of(spec.desired, record) {
+                fresh.count(group, &tenant.phase, &places(&tenant), spec.requests.total, Tally::plus);
+            }
+            if record.is_some() && (!keeps_record(&tenant, &tenant) || spec.is_spare()) {
+                problems.push(format!("tenant {} has a sleep record, but cannot sleep", spec.name));
+            }
+            let is_in_place = matches!(tenant.phase, Phase::Bound { .. } | Phase::Releasing { purge: true, .. });
+            let is_unused = spec.owner == spare_owner() && spec.hostnames.is_empty() && self.backups_of(tenant.id).is_none();
+            if spec.is_spare() && !(is_in_place && is_unused) {
+                problems.push(format!("spare {} has been used or moved", spec.name));
+            }
+        }
+        if fresh != self.sleepers {
+            problems.push("sums of the sleepers".to_owned());
+        }
+    }
+}
+
+/// Whether a tenant's sleep record is still valid after a change. A deleted sleeper keeps its record as long as it counts in full: otherwise
+/// deleting many sleepers would make their cluster overfull.
+fn keeps_record(before: &Tenant, after: &Tenant) -> bool {
+    let is_undeleted = before.phase.is_deleted() && !after.phase.is_deleted();
+    after.spec.desired == Desired::Running && !is_undeleted && places(after).iter().any(|place| place.share == Share::Full)
+}
