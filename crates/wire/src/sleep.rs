@@ -59,6 +59,7 @@ pub(crate) fn intent(wire: &v1::SleepIntent) -> SleepIntent {
         after: wire.after.and_then(|after| Check::default().duration(At::Top("after"), &after, Millis(u64::MAX))),
         is_asleep: wire.asleep,
         order: wire.order_revision.as_ref().and_then(revision).zip(known_order(wire.order())),
+        ..SleepIntent::default()
     }
 }
 
