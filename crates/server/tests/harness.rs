@@ -338,7 +338,10 @@ pub(crate) fn with_id(what: Ask) -> Request {
 
 fn put_pool() -> Ask {
     let name = "home".parse().unwrap();
-    Ask::PutPool { spec: PoolSpec { name, kind: PoolKind::Home, order: 1, price_micros: 0, policy: PoolPolicy::Spread }, expected: None }
+    Ask::PutPool {
+        spec: PoolSpec { name, kind: PoolKind::Home, order: 1, price_micros: 0, policy: PoolPolicy::Spread, sleep_share: 100 },
+        expected: None,
+    }
 }
 
 fn put_cluster(name: &str) -> Ask {
@@ -395,6 +398,7 @@ fn put_class() -> Ask {
         retain: Millis::from_secs(60),
         values_schema: String::new(),
         backup: None,
+        spares: None,
         template: String::new(),
         created: Revision::default(),
     };
@@ -414,6 +418,8 @@ pub(crate) fn place(name: &str) -> Ask {
         priority: 0,
         deletion_protection: false,
         deny_egress: false,
+        sleep_after: None,
+        spare: None,
         adoption: None,
         backup: None,
         deadline: None,

@@ -15,7 +15,8 @@ fn state(entries: u64) -> State {
     for index in 1..=entries {
         let command = |number: u64| {
             let name = format!("pool-{index}-{number}").parse().unwrap();
-            let spec = PoolSpec { name, kind: PoolKind::Home, order: 0, price_micros: number, policy: PoolPolicy::Spread };
+            let spec =
+                PoolSpec { name, kind: PoolKind::Home, order: 0, price_micros: number, policy: PoolPolicy::Spread, sleep_share: 100 };
             Envelope { principal: "admin:test".parse().unwrap(), retry: None, command: Command::PutPool { spec, expected: None } }
         };
         let applied =
