@@ -5,7 +5,7 @@
 //! [`fleet`] (clusters, and requests that fill them), [`agent`] (reports of a cluster), [`tenants`] (placements and their
 //! acknowledgements), [`disk`] (a small disk), [`etcd`] (for comparison in some benchmarks), [`load`] (a closed loop of clients and its
 //! measurements), [`sync`] (counts a process's syncs), [`http`] (probes), [`folder`] (a data folder of any size), [`testbed`] (real
-//! Kubernetes), [`joined`] (real clusters that have joined).
+//! Kubernetes), [`joined`] (real clusters that have joined), [`shops`] (such clusters with a web program).
 
 pub mod process;
 pub mod client;
@@ -24,3 +24,4 @@ pub mod folder;
 pub mod http;
 pub mod testbed;
 pub mod joined;
+pub mod shops;

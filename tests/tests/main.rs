@@ -21,6 +21,7 @@ mod moving;
 mod network_policies;
 mod platforms;
 mod real_clusters;
+mod sleep;
 mod spillover;
 mod stop_commands;
 mod testbed;

@@ -37,6 +37,7 @@ const PLATFORMS: &str = "platforms";
 /// These steps also run only if they are named, because each needs two whole clusters of its own for minutes.
 const ADOPTION: &str = "adoption";
 const BACKUPS: &str = "backups";
+const SLEEP: &str = "sleep";
 const PLATFORM_TESTS: [&str; 2] = [PLATFORMS, "check"];
 
 struct Check {
@@ -64,7 +65,7 @@ enum Lane {
 const LANES: [Lane; 3] = [Lane::Computes, Lane::Kubernetes, Lane::Processes];
 
 #[rustfmt::skip]
-const CHECKS: [Check; 25] = [
+const CHECKS: [Check; 26] = [
     Check { name: "rustfmt", what: "formatting", slow: false, lane: Lane::Processes, body: rustfmt },
     Check { name: "purity", what: "allowed dependencies between crates; no I/O, clock or randomness in pure crates", slow: false, lane: Lane::Processes, body: |step, _| purity::check(step) },
     Check { name: "api-docs", what: "docs/reference/api.md matches the protos", slow: false, lane: Lane::Processes, body: |step, _| reference::check(step) },
@@ -84,6 +85,7 @@ const CHECKS: [Check; 25] = [
     Check { name: PLATFORMS, what: "the providers' classes, external-dns, Traefik, IPv6, traits of OpenShift, and the faults that `check` finds; runs only if it is named", slow: true, lane: Lane::Kubernetes, body: platforms },
     Check { name: ADOPTION, what: "namespaces of Helm and kubectl are adopted, moved, updated and released; a chart with CloudNativePG is imported and moved; runs only if it is named", slow: true, lane: Lane::Kubernetes, body: adoption },
     Check { name: BACKUPS, what: "PostgreSQL is backed up from CSI snapshots to S3 under load, and restored; runs only if it is named", slow: true, lane: Lane::Kubernetes, body: backups },
+    Check { name: SLEEP, what: "a shop takes a spare, sleeps, wakes and moves in whole clusters; runs only if it is named", slow: true, lane: Lane::Kubernetes, body: sleep },
     Check { name: "ruff", what: "lints and formatting of Python files", slow: false, lane: Lane::Processes, body: ruff },
     Check { name: "go", what: "lints and formatting of Go files", slow: false, lane: Lane::Processes, body: |step, _| clients::check_go(step) },
     Check { name: "ui-lint", what: "lints, formatting and types of the page of `roadstead ui`", slow: false, lane: Lane::Processes, body: |step, _| ui::lint(step) },
@@ -107,7 +109,7 @@ pub(crate) fn test(only: &[String], quick: bool, list: bool, verbose: bool) -> R
     let run = |lane: Lane| -> Result<()> {
         for check in CHECKS.iter().filter(|check| check.lane == lane) {
             let named = only.iter().any(|name| name == check.name);
-            if only.is_empty() && [CERTIFICATES, PLATFORMS, ADOPTION, BACKUPS].contains(&check.name) {
+            if only.is_empty() && [CERTIFICATES, PLATFORMS, ADOPTION, BACKUPS, SLEEP].contains(&check.name) {
                 summary.step(check.name, verbose, |_| Ok(Outcome::ByDesign(format!("run `cargo xtask test {}`", check.name))))?;
             } else if named || (only.is_empty() && !(quick && check.slow)) {
                 summary.step(check.name, verbose, |step| {
@@ -230,7 +232,7 @@ fn integration(step: &Step, built: &Built) -> Result<Outcome> {
         CONTROL_PLANE_TESTS.contains(&name)
             || NODE_TESTS.contains(&name)
             || PLATFORM_TESTS.contains(&name)
-            || [ADOPTION, BACKUPS, SIMULATIONS].contains(&name)
+            || [ADOPTION, BACKUPS, SLEEP, SIMULATIONS].contains(&name)
     };
     let others = all.iter().filter(|binary| binary.kind == Kind::Integration && !has_own_step(&binary.name)).cloned().collect();
     if let Err(why) = tools::restic(step)? {
@@ -304,6 +306,13 @@ fn backups(step: &Step, built: &Built) -> Result<Outcome> {
     }
     // The output has the longest wait of a transaction.
     rust_tests::run(step, built.named(step, &[BACKUPS])?, 1, |test| with_processes(test.arg("--show-output")))
+}
+
+fn sleep(step: &Step, built: &Built) -> Result<Outcome> {
+    if let Err(why) = tools::kubernetes(step)?.and(tools::node(step)?).and(tools::storage(step)?).and(tools::entry(step)?) {
+        return Ok(Outcome::Missing(why));
+    }
+    rust_tests::run(step, built.named(step, &[SLEEP])?, 1, with_processes)
 }
 
 /// Prepares a test binary whose tests start processes.

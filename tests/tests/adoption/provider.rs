@@ -38,7 +38,7 @@ impl Provider {
         prepare(&group, &sites)?;
         let ((process, relay), mut entries) = (start_relay(&group, &sites[OLD])?, Vec::new());
         for site in &mut sites {
-            let program = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/bin/bench/move_live/shop.py");
+            let program = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/shops/shop.py");
             site.cluster.import_python_with_postgres("registry.example/shop:1", &program, &[])?;
             let entry = Entry::start(&site.cluster, &EntryKind::Ingress).await?;
             site.join(&group, &relay, &[entry.join_flag()]).await?;

@@ -12,7 +12,7 @@ use tokio::net::TcpStream;
 use crate::moving::world::World;
 
 /// The program ends at once in a cluster whose folder has the file `broken`, and after the time in the file `fragile`.
-fn class(version: &str) -> Result<String> {
+pub(super) fn class(version: &str) -> Result<String> {
     Ok(format!(
         "apiVersion: roadstead.dev/v1\nkind: Class\nmetadata: {{name: web}}\nspec:\n  version: {version}\n  \
          requests: {{cpu: 10m, memory: 1Mi, pods: 1, largestPod: {{cpu: 10m, memory: 1Mi}}}}\n  volumes: [{{name: data, size: 1Mi}}]\n  \
@@ -24,7 +24,7 @@ fn class(version: &str) -> Result<String> {
 }
 
 /// The host and port of the URL that `dev` prints for the tenant.
-async fn url(world: &World) -> Result<(String, u16)> {
+pub(super) async fn url(world: &World) -> Result<(String, u16)> {
     until("`dev` prints the URL", async || {
         let log = std::fs::read_to_string(world.path("dev.log"))?;
         let port = log.lines().find_map(|line| line.strip_prefix("tenant/acme has the URL http://acme.localhost:")).context("no URL")?;

@@ -6,6 +6,7 @@ mod gate;
 mod failover;
 mod commands;
 mod secrets;
+mod sleep;
 mod backups;
 mod agent;
 mod fleet;

@@ -3,6 +3,7 @@
 
 mod fixtures;
 mod examples;
+mod sleep;
 mod stored;
 mod render;
 mod max_stop;

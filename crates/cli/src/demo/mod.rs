@@ -12,6 +12,7 @@ pub mod checks;
 mod local_fleet;
 pub mod shop;
 mod moving;
+mod sleeping;
 mod spilling;
 mod planning;
 
@@ -126,6 +127,7 @@ impl Demo {
         checks.push(leader_was_killed(&killed, &placed, gap));
         checks.push(stage.replicas_agree().await);
         checks.extend(moving::tour(folder).await?);
+        checks.extend(sleeping::tour(folder).await?);
         checks.extend(spilling::tour(folder).await?);
         checks.extend(planning::tour(folder).await?);
         verdict(&checks, &placed, gap, begun.elapsed())

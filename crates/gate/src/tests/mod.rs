@@ -7,6 +7,7 @@ mod http2;
 mod forwarding;
 mod pods;
 mod ports;
+mod sleepers;
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -17,7 +17,7 @@ use crate::report::{Check, Report, median};
 use crate::usage::peak_memory;
 
 /// Makes wrk print its rate, its p99 in milliseconds and its failures as the last line.
-const WRK_SCRIPT: &str = "done = function(s, latency) local e = s.errors \
+pub(crate) const WRK_SCRIPT: &str = "done = function(s, latency) local e = s.errors \
     print(s.requests / s.duration * 1e6, latency:percentile(99) / 1e3, e.connect + e.read + e.write + e.status + e.timeout) end";
 
 /// Settings. The thresholds for passing assume the default values.
@@ -39,7 +39,7 @@ struct Settings {
 }
 
 /// Ends nginx with SIGTERM. After SIGKILL, its workers would keep running.
-struct Nginx(Process);
+pub(crate) struct Nginx(Process);
 
 impl Drop for Nginx {
     fn drop(&mut self) {
@@ -97,7 +97,7 @@ pub(crate) async fn run(arguments: &[String]) -> Result<Report> {
     })
 }
 
-async fn nginx(folder: &Path, address: SocketAddr, workers: usize, upstream: &str, location: &str) -> Result<Nginx> {
+pub(crate) async fn nginx(folder: &Path, address: SocketAddr, workers: usize, upstream: &str, location: &str) -> Result<Nginx> {
     let name = folder.join(address.port().to_string());
     let paths = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map(|kind| format!("{kind}_temp_path {kind};")).concat();
     let configuration = format!(
@@ -112,14 +112,14 @@ async fn nginx(folder: &Path, address: SocketAddr, workers: usize, upstream: &st
     Ok(nginx)
 }
 
-fn wrk(address: SocketAddr, connections: u32, seconds: u32) -> Command {
+pub(crate) fn wrk(address: SocketAddr, connections: u32, seconds: u32) -> Command {
     let mut wrk = Command::new("wrk");
     wrk.args(["--threads=1", &format!("--connections={connections}"), &format!("--duration={seconds}"), &format!("http://{address}/")]);
     wrk
 }
 
 /// The figures of [`WRK_SCRIPT`].
-fn load(wrk: &mut Command) -> Result<[f64; 3]> {
+pub(crate) fn load(wrk: &mut Command) -> Result<[f64; 3]> {
     let output = String::from_utf8(wrk.output().context("failed to start wrk")?.stdout)?;
     let figures = output.lines().last().unwrap_or_default().split_whitespace().map(str::parse).collect::<Result<Vec<f64>, _>>();
     figures.ok().and_then(|figures| figures.try_into().ok()).with_context(|| format!("wrk printed: {output}"))

@@ -24,6 +24,7 @@ mod moving;
 mod move_live;
 mod gate;
 mod adopt;
+mod sleep;
 
 use std::process::ExitCode;
 
@@ -32,7 +33,7 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Every benchmark and what it measures.
-const BENCHES: [(&str, &str); 27] = [
+const BENCHES: [(&str, &str); 31] = [
     ("core-place", "placements per second of the scheduler alone, 1,000 clusters, one core"),
     ("durable-place", "durable placements per second, one per request, against etcd"),
     ("durable-stream", "durable placements per second, streamed, against etcd"),
@@ -60,6 +61,10 @@ const BENCHES: [(&str, &str); 27] = [
     ("move-live", "failed requests and the longest wait while a web program with PostgreSQL moves, against a restart in place"),
     ("adopt", "time to survey and to take over 1,000 running namespaces, against their creation by kubectl"),
     ("gate", "requests per second through a gate, against nginx, and the memory of 10,000 held requests"),
+    ("wake", "time until a sleeping web program with PostgreSQL answers, against a start by hand"),
+    ("shared-gate", "what the gate of sleepers adds to a request, and its memory with 1,000 tenants"),
+    ("sign-up", "time from `place` to the first answer through a real entry, with a spare and without"),
+    ("density", "share of CPU and memory that 10,000 sleepers need under a made-up load"),
 ];
 
 fn main() -> ExitCode {
@@ -113,6 +118,10 @@ fn run(name: &str, arguments: &[String]) -> anyhow::Result<Option<report::Report
         "move-live" => runtime.block_on(move_live::run(arguments)).map(Some),
         "adopt" => runtime.block_on(adopt::run(arguments)).map(Some),
         "gate" => runtime.block_on(gate::run(arguments)).map(Some),
+        "wake" => runtime.block_on(sleep::wake::run(arguments)).map(Some),
+        "shared-gate" => runtime.block_on(sleep::shared_gate::run()).map(Some),
+        "sign-up" => runtime.block_on(sleep::sign_up::run(arguments)).map(Some),
+        "density" => sleep::density().map(Some),
         moving::WRITER => moving::write_forever(arguments).map(|()| None),
         inventory::WATCHER => runtime.block_on(inventory::watch(arguments)).map(|()| None),
         other => anyhow::bail!("no benchmark is called {other}; `cargo xtask bench list` names them"),

@@ -162,7 +162,7 @@ async fn start(Arguments { count, full }: Arguments) -> Result<Fleet> {
 
 /// Every second cluster gets a Gateway, and the others an Ingress controller.
 async fn start_add_ons(cluster: &WholeCluster, index: usize, group: &Group) -> Result<(Entry, CsiDriver)> {
-    let shop = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/bin/bench/move_live/shop.py");
+    let shop = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/shops/shop.py");
     cluster.import_python_with_postgres(PYTHON_IMAGE, &shop, &[])?;
     if programs().join("cloudnative-pg").is_file() {
         cluster.start_database_operator()?;

@@ -3,6 +3,7 @@
 
 mod removals;
 mod rollouts;
+mod sleep;
 mod steps;
 
 use std::collections::BTreeMap;

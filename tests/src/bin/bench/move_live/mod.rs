@@ -2,7 +2,6 @@
 //! second. The peer is a restart of the same pods in place, without a gate.
 
 mod clients;
-mod clusters;
 
 use std::time::{Duration, Instant};
 
@@ -12,12 +11,12 @@ use roadstead_api::v1::migration_service_client::MigrationServiceClient;
 use roadstead_api::v1::{self, MigrationStage};
 use roadstead_tests::http;
 use roadstead_tests::process::{HUNG_AFTER, until};
+use roadstead_tests::shops::{Clusters, NAMES};
 use roadstead_tests::testbed::EntryKind;
 use serde_json::json;
 use tokio::sync::watch;
 
 use self::clients::{Answers, Clients, HOSTNAME, Seen, lost_and_doubled};
-use self::clusters::{Clusters, NAMES};
 use crate::report::{Check, Report, median};
 
 const TENANT: &str = "shop";
@@ -64,7 +63,7 @@ struct Moved {
 /// Runs the benchmark.
 pub(crate) async fn run(arguments: &[String]) -> Result<Report> {
     let settings = Settings::parse_from(std::iter::once("move-live").chain(arguments.iter().map(String::as_str)));
-    let clusters = Clusters::start(entries(settings.entry)?, settings.database == "redis").await?;
+    let clusters = Clusters::start(&entries(settings.entry)?, settings.database == "redis").await?;
     let home = clusters.address(0);
     clusters.run(&["cordon", NAMES[1]])?;
     let spec = json!({"owner": TENANT, "class": format!("{}@1.0.0", settings.database), "hostnames": [HOSTNAME]});

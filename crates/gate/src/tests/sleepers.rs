@@ -1,0 +1,163 @@
+//! The shared gate, with the test as its agent.
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::path::Path;
+use std::time::Duration;
+
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinHandle;
+
+use super::{LONG, NO_CONTENT, get, listen, next_request, read_to, send, status_of};
+use crate::{Ignored, SharedPod, Site, SitePort, Sleep, Traffic, Update, Usage};
+
+const SHOP: &str = "shop";
+
+struct Agent {
+    stream: TcpStream,
+    number: u64,
+    site: Site,
+    port: u16,
+    application: TcpListener,
+    gate: JoinHandle<()>,
+    folder: tempfile::TempDir,
+}
+
+async fn start_pod(folder: &Path, holds_alone_for: Duration) -> (TcpStream, JoinHandle<()>) {
+    let ((control, port), file) = (listen().await, folder.join("sites"));
+    let pod = SharedPod { addresses: vec![Ipv4Addr::LOCALHOST.into()], control, ready_port: 0, file, holds_alone_for, serves_on_for: LONG };
+    (TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await.unwrap(), tokio::spawn(pod.run(std::future::pending())))
+}
+
+impl Agent {
+    /// A gate with one sleeping site.
+    async fn start(carries: Traffic, holds_alone_for: Duration) -> Self {
+        let ((application, to), folder) = (listen().await, tempfile::tempdir().unwrap());
+        let (stream, gate) = start_pod(folder.path(), holds_alone_for).await;
+        let monitor = Ignored { path: Some("/status/*".to_owned()), user_agent: None, status: 200 };
+        let crawler = Ignored { path: None, user_agent: Some("googlebot".to_owned()), status: 503 };
+        let site = Site { sleep: Sleep { is_asleep: true, ignored: vec![monitor, crawler], has_page: true }, hold_s: 3600, ..Site::default() };
+        let mut agent = Self { stream, number: 0, site, port: 0, application, gate, folder };
+        // Another test may take the port between its release and the gate's attempt.
+        while agent.port == 0 || !agent.set(true).await.deaf.is_empty() {
+            agent.port = listen().await.1;
+            agent.site.ports = BTreeMap::from([(agent.port, SitePort { to: format!("127.0.0.1:{to}"), carries })]);
+        }
+        agent
+    }
+
+    async fn set(&mut self, is_asleep: bool) -> Usage {
+        (self.number, self.site.sleep.is_asleep) = (self.number + 1, is_asleep);
+        let update = Update { number: self.number, sites: BTreeMap::from([(SHOP.to_owned(), Some(self.site.clone()))]) };
+        self.stream.write_all(format!("{}\n", serde_json::to_string(&update).unwrap()).as_bytes()).await.unwrap();
+        loop {
+            let usage = self.next().await;
+            if usage.number == self.number {
+                return usage;
+            }
+        }
+    }
+
+    async fn next(&mut self) -> Usage {
+        serde_json::from_str(&read_to(&mut self.stream, "\n").await).unwrap()
+    }
+
+    async fn serve(&self, client: &mut TcpStream) {
+        next_request(&self.application).await.0.write_all(NO_CONTENT).await.unwrap();
+        assert_eq!(status_of(client).await, 204);
+    }
+}
+
+#[tokio::test]
+async fn a_request_for_a_sleeper_is_reported_unasked_and_served_when_it_wakes() {
+    let mut agent = Agent::start(Traffic::Requests, LONG).await;
+    let mut client = get(agent.port, "/").await;
+    assert_eq!(agent.next().await.used, [SHOP]);
+    agent.set(false).await;
+    agent.serve(&mut client).await;
+}
+
+#[tokio::test]
+async fn ignored_requests_are_answered_without_waking_and_keep_no_tenant_awake() {
+    let mut agent = Agent::start(Traffic::Requests, LONG).await;
+    assert_eq!(status_of(&mut get(agent.port, "/status/db?full=1").await).await, 200);
+    assert_eq!(status_of(&mut get(agent.port, "/.well-known/acme-challenge/x").await).await, 404);
+    let crawl = "GET / HTTP/1.1\r\nhost: a\r\naccept: text/html\r\nuser-agent: Mozilla/5.0 (compatible; Googlebot/2.1)\r\n\r\n";
+    assert_eq!(status_of(&mut send(agent.port, crawl).await).await, 503);
+    assert!(agent.set(false).await.used.is_empty());
+    agent.serve(&mut get(agent.port, "/status/db").await).await;
+    assert!(agent.set(false).await.used.is_empty());
+}
+
+#[tokio::test]
+async fn a_browser_gets_the_waiting_page_and_wakes_the_tenant() {
+    let mut agent = Agent::start(Traffic::Requests, LONG).await;
+    let mut browser = send(agent.port, "GET / HTTP/1.1\r\nhost: a\r\naccept: text/html,*/*\r\nuser-agent: Mozilla/5.0\r\n\r\n").await;
+    let page = read_to(&mut browser, "</html>").await;
+    assert!(page.starts_with("HTTP/1.1 503") && page.contains("no-store") && page.contains("refresh"), "{page}");
+    assert_eq!(agent.next().await.used, [SHOP]);
+}
+
+#[tokio::test]
+async fn an_open_answer_counts_as_use_when_the_hold_is_confirmed() {
+    let mut agent = Agent::start(Traffic::Requests, LONG).await;
+    agent.set(false).await;
+    let mut client = get(agent.port, "/events").await;
+    let (mut stream, _) = next_request(&agent.application).await;
+    stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\n\r\ndata: 1\n\n").await.unwrap();
+    read_to(&mut client, "data: 1").await;
+    for is_asleep in [false, false, true] {
+        assert_eq!(agent.set(is_asleep).await.used, [SHOP]);
+    }
+}
+
+#[tokio::test]
+async fn the_own_pods_of_a_tenant_are_neither_held_nor_counted() {
+    let mut agent = Agent::start(Traffic::Requests, LONG).await;
+    agent.site.own = vec![Ipv4Addr::LOCALHOST.into()];
+    agent.set(true).await;
+    agent.serve(&mut get(agent.port, "/").await).await;
+    assert!(agent.set(true).await.used.is_empty());
+}
+
+#[tokio::test]
+async fn a_connection_whose_server_speaks_first_wakes_the_tenant() {
+    let mut agent = Agent::start(Traffic::Connections, LONG).await;
+    let mut client = send(agent.port, "").await;
+    assert_eq!(agent.next().await.used, [SHOP]);
+    agent.set(false).await;
+    agent.application.accept().await.unwrap().0.write_all(b"220").await.unwrap();
+    assert_eq!(read_to(&mut client, "220").await, "220");
+}
+
+#[tokio::test]
+async fn a_health_check_of_an_open_port_does_not_wake() {
+    let mut agent = Agent::start(Traffic::Connections, LONG).await;
+    let mut check = send(agent.port, "").await;
+    check.shutdown().await.unwrap();
+    assert_eq!(check.read(&mut [0]).await.unwrap(), 0);
+    assert!(agent.set(true).await.used.is_empty());
+}
+
+#[tokio::test]
+async fn a_gate_without_an_agent_passes_to_a_tenant_that_has_started() {
+    let mut agent = Agent::start(Traffic::Requests, Duration::from_millis(10)).await;
+    let mut client = get(agent.port, "/").await;
+    agent.stream.shutdown().await.unwrap();
+    agent.serve(&mut client).await;
+}
+
+#[tokio::test]
+async fn a_restarted_gate_serves_its_sites_without_an_agent() {
+    let mut agent = Agent::start(Traffic::Requests, LONG).await;
+    agent.gate.abort();
+    while TcpStream::connect((Ipv4Addr::LOCALHOST, agent.port)).await.is_ok() {
+        tokio::task::yield_now().await;
+    }
+    (agent.stream, agent.gate) = start_pod(agent.folder.path(), LONG).await;
+    while TcpStream::connect((Ipv4Addr::LOCALHOST, agent.port)).await.is_err() {
+        tokio::task::yield_now().await;
+    }
+    agent.serve(&mut get(agent.port, "/").await).await;
+}
