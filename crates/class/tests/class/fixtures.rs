@@ -25,7 +25,7 @@ pub(crate) fn version(name: &str, spec: &Value, files: Vec<(String, String)>) ->
             template["volumes"][volume["name"].as_str().unwrap()][setting] = volume[setting].clone();
         }
     }
-    for field in ["operatorVolumes", "secrets", "network", "podSecurity", "cede", "drops", "ready", "quiesce", "local"] {
+    for field in ["operatorVolumes", "secrets", "network", "podSecurity", "cede", "drops", "ready", "quiesce", "local", "sleep", "personalise"] {
         if let Some(value) = spec.get(field) {
             template[field] = value.clone();
         }

@@ -3,7 +3,7 @@
 //!
 //! In reading order: this module (the steps), [`mix`] (the tenants), [`load`] (places the tenants), [`tenant_watch`] (watches the tenants),
 //! [`checks`], `local_fleet` (clusters for the remaining parts), [`shop`] (a web program and its clients), `moving` (a tenant moves between
-//! two clusters), `spilling` (tenants go to a model cloud and return), `planning` (a plan is shown, applied and checked).
+//! two clusters), `sleeping` (a spare is taken, sleeps and wakes), `spilling` (tenants go to a model cloud and return), `planning` (a plan is shown, applied and checked).
 
 pub mod mix;
 pub mod load;
