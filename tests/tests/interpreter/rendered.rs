@@ -60,6 +60,7 @@ impl Shop {
             retain: Millis(0),
             values_schema: String::new(),
             backup: None,
+spares: None,
             template: template.to_string(),
             created: Revision::default(),
         }
@@ -101,6 +102,7 @@ impl Shop {
             adoption: None,
             refill: None,
             deny_egress: false,
+sleep: Default::default(), spare: None,
             links: Default::default(),
             restore: Default::default(),
             vacated: Default::default(),

@@ -363,6 +363,7 @@ pub(crate) fn tenant(id: u64, namespace: &str, role: Role) -> DesiredTenant {
         adoption: None,
         refill: None,
         deny_egress: false,
+sleep: Default::default(), spare: None,
         links: Default::default(),
         restore: Default::default(),
         vacated: Default::default(),

@@ -47,6 +47,7 @@ pub(crate) fn version(name: &str, spec: &Value, files: Vec<(String, String)>) ->
         retain: Millis(0),
         values_schema: spec.get("values").map_or_else(String::new, ToString::to_string),
         backup: None,
+spares: None,
         template: template.to_string(),
         created: Revision::default(),
     }

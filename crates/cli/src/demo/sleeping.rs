@@ -39,7 +39,7 @@ pub(super) async fn tour(folder: &Path) -> Result<Vec<Check>, Failure> {
 
 async fn sign_up_and_sleep(trial: &Trial, client: &Client, entry: &LocalEntry) -> Result<Vec<Check>, Failure> {
     let is_running = |tenant: &v1::Tenant| tenant.status.as_ref().is_some_and(|status| status.phase() == v1::Phase::Running);
-    until("no spare runs", async || Ok(client.spares().await?.iter().any(is_running))).await?;
+    until("no spare runs", async || Ok(client.tenants("spare = true", false, 1).await?.iter().any(is_running))).await?;
     let (url, begun) = (entry.authority(TENANT), Instant::now());
     let status = place(client, "place the tenant", TENANT, shop("me")).await?.status.unwrap_or_default();
     until("the new tenant does not answer", async || Ok(order(&url, 1).await?.starts_with(SERVED))).await?;

@@ -125,6 +125,7 @@ impl Run {
             adoption: None,
             refill: None,
             deny_egress: false,
+sleep: Default::default(), spare: None,
             links: Default::default(),
             restore: Default::default(),
             vacated: Default::default(),

@@ -166,6 +166,7 @@ mod tests {
             retain: Millis(0),
             values_schema: String::new(),
             backup: None,
+spares: None,
             template: template.to_string(),
             created: Revision::default(),
         };

@@ -98,6 +98,7 @@ impl Fleet {
             deny_egress: false,
             adoption: None,
             backup: None,
+sleep_after: None, spare: None,
             deadline: None,
             constraints: Arc::new(Constraints::default()),
             requests: Requests::default(),
@@ -123,7 +124,7 @@ impl Fleet {
 
     /// Declares one pool with the policy `pack`, one class, and the clusters with their first reports.
     fn declare(&mut self) -> Result<()> {
-        let pool = PoolSpec { name: name("home")?, kind: PoolKind::Home, order: 0, price_micros: 0, policy: PoolPolicy::Pack };
+        let pool = PoolSpec { name: name("home")?, kind: PoolKind::Home, order: 0, price_micros: 0, policy: PoolPolicy::Pack, sleep_share: 100 };
         let class = ClassVersion {
             name: name("pod")?,
             version: VERSION.to_owned(),
@@ -132,6 +133,7 @@ impl Fleet {
             retain: Millis(0),
             values_schema: String::new(),
             backup: None,
+spares: None,
             template: String::new(),
             created: Revision::default(),
         };

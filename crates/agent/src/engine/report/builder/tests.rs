@@ -32,6 +32,7 @@ fn tenant(id: u64) -> TenantIntent {
         adoption: None,
         refill: None,
         deny_egress: false,
+sleep: Default::default(), spare: None,
         links: Default::default(),
         restore: Default::default(),
         vacated: Default::default(),
