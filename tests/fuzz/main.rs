@@ -82,7 +82,7 @@ fn expressions(bytes: &[u8]) {
         retain: Default::default(),
         values_schema: json!({"type": "object", "properties": values}).to_string(),
         backup: None,
-spares: None,
+        spares: None,
         template: json!({"manifests": [{"file": "a.yaml", "content": manifest.to_string()}]}).to_string(),
         created: Default::default(),
     };

@@ -145,7 +145,7 @@ pub fn request_id() -> String {
 
 fn pool() -> v1::Pool {
     let spec = v1::PoolSpec { kind: v1::pool_spec::Kind::Home.into(), policy: v1::pool_spec::Policy::Spread.into(), ..Default::default() };
-    v1::Pool { name: "home".to_owned(), spec: Some(spec), revision: None }
+    v1::Pool { name: "home".to_owned(), spec: Some(spec), revision: None, status: None }
 }
 
 fn class() -> v1::Class {

@@ -145,7 +145,7 @@ impl Maker {
 
     fn declare(&mut self, fleet: Fleet) -> Result<()> {
         let all = fleet.declarations();
-        let pool = checked(|check| pool::pool(check, all.pool.pool.as_ref()))?;
+        let pool = checked(|check| pool::pool(check, all.pool.pool.as_ref(), &State::default()))?;
         let policy = checked(|check| policy::policy(check, all.policy.policy.as_ref()))?;
         self.ask(vec![request(Ask::PutPool { spec: pool, expected: None })?])?;
         for put in &all.classes {

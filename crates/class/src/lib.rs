@@ -103,8 +103,8 @@ pub use render::shared_gate::{GATE_NAMESPACE, SHARED_GATE, SHARED_GATE_FOLDER, S
 pub use render::unconfined::DEFERRED;
 pub use render::{RenderError, render, try_render};
 pub use rendered::{
-    Carries, SharedPort, CededField, Exec, GatePlan, GatedPort, GatedService, Hook, LocalProcess, Manifest, ObjectId, ReadyCondition, Rendered, SecretPlan,
-    SecretSource, StopPatch, StopStep, When,
+    Carries, CededField, Exec, GatePlan, GatedPort, GatedService, Hook, LocalProcess, Manifest, ObjectId, ReadyCondition, Rendered,
+    SecretPlan, SecretSource, SharedPort, StopPatch, StopStep, When,
 };
 pub use schema::{MAX_VALUES, MAX_VALUES_TEXT, Schema};
 pub use secret_text::{GeneratedValue, SecretText};

@@ -27,7 +27,8 @@ pub(crate) fn check(class: &Class, findings: &mut Findings) {
     if !class.has_spares && class.template.personalised.is_empty() {
         return;
     }
-    let is_process = |object: &str| object.split_once('/').is_some_and(|(kind, name)| scales(kind) && class.template.local.contains_key(name));
+    let is_process =
+        |object: &str| object.split_once('/').is_some_and(|(kind, name)| scales(kind) && class.template.local.contains_key(name));
     let rendered = rendered(class, &json!({}));
     let objects = || rendered.iter().flat_map(|rendered| rendered.part(Part::Workloads)).zip(&class.objects);
     for (index, object) in class.template.personalised.iter().enumerate().filter(|(_, object)| rendered.is_ok() && !is_process(object)) {
@@ -48,7 +49,9 @@ pub(crate) fn check(class: &Class, findings: &mut Findings) {
         refuse(format!("a spare cannot start without the secret {name}, which callers give: make it optional, {WITHOUT}"));
     }
     let Ok(rendered) = &rendered else {
-        return refuse(format!("a spare has only the default values, and cannot start with them: give each required value a default, {WITHOUT}"));
+        return refuse(format!(
+            "a spare has only the default values, and cannot start with them: give each required value a default, {WITHOUT}"
+        ));
     };
     let is_listed = |object: &str| class.template.personalised.iter().any(|listed| listed == object);
     for (manifest, written) in objects() {
@@ -63,7 +66,10 @@ pub(crate) fn check(class: &Class, findings: &mut Findings) {
         let reaching: Personal = read.iter().flat_map(|(_, names, _)| names).chain(&own).copied().collect();
         if !reaching.is_empty() && !is_listed(&id.to_string()) {
             let effect = if id.kind == "Job" { "runs only" } else { "is updated" };
-            refuse(format!("{} would reach {id}: add it to `personalise`, so that it {effect} when a spare is taken, {WITHOUT}", list(&reaching)));
+            refuse(format!(
+                "{} would reach {id}: add it to `personalise`, so that it {effect} when a spare is taken, {WITHOUT}",
+                list(&reaching)
+            ));
         }
         for (source, names, _) in read.iter().filter(|(.., restarts)| !restarts && scales(&id.kind)) {
             refuse(format!("{id} would not notice that {} changes in {source}: let that change restart its pods, {WITHOUT}", list(names)));
@@ -115,7 +121,8 @@ fn in_value(value: &Value) -> Personal {
 }
 
 fn in_text(text: &str) -> Personal {
-    let expressions = pieces(text).unwrap_or_default().into_iter().filter_map(|it| if let Piece::Expression(it) = it { Some(it) } else { None });
+    let expressions =
+        pieces(text).unwrap_or_default().into_iter().filter_map(|it| if let Piece::Expression(it) = it { Some(it) } else { None });
     let paths = expressions.flat_map(|expression| expression.split(|letter: char| !letter.is_alphanumeric() && !"_.".contains(letter)));
     let personal = |path: &str| {
         let mut steps = path.split('.');

@@ -43,5 +43,5 @@ pub use pod::Pod;
 pub use server::{forward, serve};
 pub use shared::SharedPod;
 pub use sites::{Site, SitePort, Traffic, Update, Usage};
-pub use usage::{Ignored, Sleep};
 pub use tunnel::copy_websocket_frames;
+pub use usage::{Ignored, Sleep};

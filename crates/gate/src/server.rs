@@ -79,7 +79,11 @@ pub(crate) async fn serve_clients(
     connections.ended().await;
 }
 
-async fn serve_connection<F: Fn(IpAddr, &str) -> Option<Gate>>((stream, client): (TcpStream, IpAddr), server: Arc<Server<F>>, flight: Flight) -> io::Result<()> {
+async fn serve_connection<F: Fn(IpAddr, &str) -> Option<Gate>>(
+    (stream, client): (TcpStream, IpAddr),
+    server: Arc<Server<F>>,
+    flight: Flight,
+) -> io::Result<()> {
     let _works_without = stream.set_nodelay(true);
     let first = tokio::select! {
         biased;
@@ -87,7 +91,8 @@ async fn serve_connection<F: Fn(IpAddr, &str) -> Option<Gate>>((stream, client):
         () = flight.clone().until(Drain::Begun) => return Ok(()),
     };
     // The gate of a sleeper must read a request to know whether it wakes the tenant.
-    let deadline = match early::host(&first).and_then(|host| (server.gate_of)(client, without_port(host))).filter(|gate| !gate.may_sleep()) {
+    let deadline = match early::host(&first).and_then(|host| (server.gate_of)(client, without_port(host))).filter(|gate| !gate.may_sleep())
+    {
         Some(gate) => early::hold(&stream, &gate, first.len()).await?,
         None => None,
     };
@@ -97,8 +102,13 @@ async fn serve_connection<F: Fn(IpAddr, &str) -> Option<Gate>>((stream, client):
 }
 
 /// `first` was read from `stream` already, and `deadline` belongs to the first request.
-async fn serve_requests<F>(first: Vec<u8>, (stream, client): (TcpStream, IpAddr), deadline: Option<Instant>, server: &Server<F>, flight: &Flight)
-where
+async fn serve_requests<F>(
+    first: Vec<u8>,
+    (stream, client): (TcpStream, IpAddr),
+    deadline: Option<Instant>,
+    server: &Server<F>,
+    flight: &Flight,
+) where
     F: Fn(IpAddr, &str) -> Option<Gate>,
 {
     let is_first = AtomicBool::new(true);

@@ -127,7 +127,8 @@ impl Sites {
                 }
                 _ = is_requested, if number.is_some() => {}
             }
-            let names = |is_wanted: fn(&ServedSite) -> bool| self.served.iter().filter(|it| is_wanted(it.1)).map(|it| it.0.clone()).collect();
+            let names =
+                |is_wanted: fn(&ServedSite) -> bool| self.served.iter().filter(|it| is_wanted(it.1)).map(|it| it.0.clone()).collect();
             let used = names(|site| site.gates().filter(|gate| gate.take_use()).count() > 0);
             let usage = Usage { number: number.unwrap_or_default(), used, deaf: names(ServedSite::is_deaf) };
             timeout_at(silent_at, to_agent.write_all(format!("{}\n", serde_json::to_string(&usage)?).as_bytes())).await??;
@@ -136,9 +137,8 @@ impl Sites {
     }
 
     async fn apply(&mut self, Update { mut sites, .. }: Update, is_complete: bool) {
-        let has_other_ports = |(name, new): (&String, &Option<Site>)| {
-            self.served.get(name).map(|it| &it.site.ports) != new.as_ref().map(|site| &site.ports)
-        };
+        let has_other_ports =
+            |(name, new): (&String, &Option<Site>)| self.served.get(name).map(|it| &it.site.ports) != new.as_ref().map(|site| &site.ports);
         let must_store = is_complete || sites.iter().any(has_other_ports);
         self.served.retain(|name, _| sites.get(name).map_or(!is_complete, Option::is_some));
         for (name, served) in self.served.iter().filter(|(_, served)| served.is_deaf()) {
@@ -151,7 +151,8 @@ impl Sites {
             warn!(%error, "the sites cannot be stored; after a restart, this gate waits for its agent");
         }
         if self.readiness.is_empty() {
-            let sockets: Vec<SocketAddr> = self.pod.addresses.iter().map(|address| SocketAddr::new(*address, self.pod.ready_port)).collect();
+            let sockets: Vec<SocketAddr> =
+                self.pod.addresses.iter().map(|address| SocketAddr::new(*address, self.pod.ready_port)).collect();
             if let Ok(listener) = TcpListener::bind(&sockets[..]).await {
                 info!(sites = self.served.len(), "the gate is ready");
                 self.readiness.spawn(accept(listener, |_| async { Ok(()) }));

@@ -49,8 +49,15 @@ impl Shop {
     async fn takes_a_spare(&mut self) -> Result<()> {
         self.clusters.run(&["cordon", "blue"])?;
         self.clusters.apply_sleepy("1.0.0", |text| text.replace("  personalise:", "  spares: 1\n  personalise:"))?;
-        until("a spare runs", || async { self.clusters.run(&["get", "spares"])?.contains("Running").then_some(()).context("none runs") }).await?;
-        let before = self.kubectl(&["get", "pods", "--all-namespaces", "--selector=app in (web, db)", "--output=jsonpath={.items[*].metadata.uid}"])?;
+        until("a spare runs", || async { self.clusters.run(&["get", "spares"])?.contains("Running").then_some(()).context("none runs") })
+            .await?;
+        let before = self.kubectl(&[
+            "get",
+            "pods",
+            "--all-namespaces",
+            "--selector=app in (web, db)",
+            "--output=jsonpath={.items[*].metadata.uid}",
+        ])?;
         ensure!(self.clusters.place_sleepy(SHOP, "1.0.0")?.contains("took a spare"));
         until("the shop has its table", || self.clusters.ask(0, SHOP, ("POST", "/table"), "")).await?;
         // The gate enters the path meanwhile.
@@ -80,7 +87,8 @@ impl Shop {
         self.kubectl(&["delete", "pods", "--namespace=roadstead-system", "--selector=app.kubernetes.io/name=roadstead-agent"])?;
         self.order().await?;
         self.kubectl(&["rollout", "restart", "--namespace=roadstead-gates", "deployment/roadstead-gate"])?;
-        let old = self.kubectl(&["get", "pods", "--namespace=roadstead-gates", "--sort-by=.metadata.creationTimestamp", "--output=name"])?;
+        let old =
+            self.kubectl(&["get", "pods", "--namespace=roadstead-gates", "--sort-by=.metadata.creationTimestamp", "--output=name"])?;
         let old: Vec<&str> = old.lines().take(2).collect();
         while self.kubectl(&["get", "pods", "--namespace=roadstead-gates", "--output=name"])?.lines().any(|pod| old.contains(&pod)) {
             self.order().await?;

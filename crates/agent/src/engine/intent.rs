@@ -122,7 +122,8 @@ impl ReceivedIntent {
         let status = spare.map(|spare| v1::TenantStatus { spare: Some(spare), ..Default::default() });
         Declared {
             tenant: ByteString(
-                v1::Tenant { name: intent.name.to_string(), uid: intent.id.to_string(), spec, status, ..Default::default() }.encode_to_vec(),
+                v1::Tenant { name: intent.name.to_string(), uid: intent.id.to_string(), spec, status, ..Default::default() }
+                    .encode_to_vec(),
             ),
             class: ByteString(self.encoded_classes.get(&(intent.class.clone(), intent.version.clone())).cloned().unwrap_or_default()),
             epoch: intent.epoch,

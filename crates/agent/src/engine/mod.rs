@@ -48,8 +48,8 @@ use std::time::Duration;
 
 use roadstead_api::v1;
 use roadstead_class::Site;
-use roadstead_core::model::{Revision, TenantId};
 use roadstead_core::model::migration::Stage;
+use roadstead_core::model::{Revision, TenantId};
 use roadstead_core::reconcile::Limits;
 use tokio::sync::mpsc;
 use tokio::time::Instant;

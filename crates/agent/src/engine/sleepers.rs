@@ -53,7 +53,9 @@ impl Sleepers {
             }
             let Some(known) = self.0.get_mut(id) else { continue };
             let recently = Timestamp(now.0.saturating_sub(AFTER_RUN.0));
-            known.next_run.take_if(|(of, run)| !Arc::ptr_eq(of, rendered) || run.as_ref().is_ok_and(|run| run.is_some_and(|run| run < recently)));
+            known
+                .next_run
+                .take_if(|(of, run)| !Arc::ptr_eq(of, rendered) || run.as_ref().is_ok_and(|run| run.is_some_and(|run| run < recently)));
             let (_, run) = known.next_run.get_or_insert_with(|| (rendered.clone(), next_run(rendered, recently)));
             let (is_used, gate) = interpreter.take_use(tenant);
             let gate = run.as_ref().map_or_else(|why| GateState::Failed(why.clone()), |_| gate);
@@ -64,7 +66,10 @@ impl Sleepers {
         wake_in_turn(self.0.values_mut().map(|known| &mut known.sleeper), now);
         let decided = self.0.iter().map(|(id, known)| (&tenants[id].intent, known.sleeper.decided()));
         let changed = decided.filter(|(intent, decided)| intent.sleep.decided != *decided);
-        changed.inspect(|(intent, decided)| debug!(tenant = %intent.name, ?decided, "sleep changes")).map(|(it, decided)| (it.id, decided)).collect()
+        changed
+            .inspect(|(intent, decided)| debug!(tenant = %intent.name, ?decided, "sleep changes"))
+            .map(|(it, decided)| (it.id, decided))
+            .collect()
     }
 
     pub(super) fn is_empty(&self) -> bool {

@@ -101,8 +101,20 @@ pub(super) struct Sources<'a> {
 
 impl<'a> Sources<'a> {
     pub(super) fn collect(&self, facts: &'a ClusterFacts, gate: impl Fn(&DesiredTenant) -> GateState) -> ClusterStatus<'a> {
-        let Self { generation, intent, observations, planner, orphans, workers, movers, backups, sleepers, ref mover_support, shared_drivers, time } =
-            *self;
+        let Self {
+            generation,
+            intent,
+            observations,
+            planner,
+            orphans,
+            workers,
+            movers,
+            backups,
+            sleepers,
+            ref mover_support,
+            shared_drivers,
+            time,
+        } = *self;
         let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
         let orphans_seen: Vec<_> = orphans.tenants().iter().filter_map(|id| Some((*id, self.seen(*id)?))).collect();
         let is_decided = planner.has_decided(intent.generation());
@@ -156,7 +168,13 @@ impl<'a> Sources<'a> {
             if self.workers.has(intent.id) && (seen.stopped || !(is_loss(&condition) || waits && self.workers.is_slow(intent.id))) {
                 return None;
             }
-            Some(TenantStatus { intent, seen, condition, class_digest: self.intent.class_digest(intent.id), sleep_obstacle: self.sleepers.obstacle(intent.id) })
+            Some(TenantStatus {
+                intent,
+                seen,
+                condition,
+                class_digest: self.intent.class_digest(intent.id),
+                sleep_obstacle: self.sleepers.obstacle(intent.id),
+            })
         };
         self.intent.cluster().tenants.iter().filter(|intent| is_known(intent.id)).filter_map(status).collect()
     }

@@ -149,7 +149,8 @@ impl KubeInterpreter {
         let namespace = namespace_of(desired);
         let ns = cluster.namespaces.get(&namespace);
         let digest = desired.rendered.as_ref().map_or_else(String::as_str, |rendered| rendered.digest.as_str());
-        let (runs, volumes) = ((desired.intent.role == Role::Run, desired.intent.sleeps()), || desired.intent.volumes.iter().map(|volume| volume.uid));
+        let (runs, volumes) =
+            ((desired.intent.role == Role::Run, desired.intent.sleeps()), || desired.intent.volumes.iter().map(|volume| volume.uid));
         if let Some(ns) = ns
             && let Some(((known_digest, known_runs, known_volumes, changes, shared_changes), seen)) =
                 &*ns.cached.lock().unwrap_or_else(PoisonError::into_inner)

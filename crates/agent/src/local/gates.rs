@@ -96,7 +96,8 @@ impl Gates {
     fn replace(&self, tenant: &str, folder: &Path, wish: Option<Wish>, is_orphan: bool) {
         let mut gates = self.lock();
         if wish.is_some() && !gates.contains_key(tenant) {
-            let (gate, (wishes, orphans, long_requests, outlasting)) = (Gate::within(Limits::default(), self.1.clone()), Default::default());
+            let (gate, (wishes, orphans, long_requests, outlasting)) =
+                (Gate::within(Limits::default(), self.1.clone()), Default::default());
             gates.insert(tenant.to_owned(), TenantGate { gate, wishes, orphans, long_requests, outlasting });
         }
         let Some(it) = gates.get_mut(tenant) else { return };

@@ -144,7 +144,7 @@ fn version(name: &Name, spec: &Value, files: &[(String, String)]) -> ClassVersio
         retain: Millis(0),
         values_schema: spec.get("values").map(ToString::to_string).unwrap_or_default(),
         backup: None,
-spares: None,
+        spares: None,
         template: template.to_string(),
         created: Revision::default(),
     }

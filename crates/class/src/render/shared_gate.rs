@@ -42,7 +42,8 @@ impl Renderer<'_> {
             return Err(format!("no gate can hold the requests for port {port} of Service/{service}"));
         }
         for open in self.class.template.open.iter().filter(|open| open.is_public()) {
-            let is_held = |taken: &Taken<'_>| taken.ports.iter().any(|port| port.of_service == u64::from(open.port) && port.used >= Use::Open);
+            let is_held =
+                |taken: &Taken<'_>| taken.ports.iter().any(|port| port.of_service == u64::from(open.port) && port.used >= Use::Open);
             if !services.iter().any(|(taken, _)| open.is_of(&taken.service.id.name) && is_held(taken)) {
                 return Err(format!("no gate can hold the connections to its open port {}", open.port));
             }

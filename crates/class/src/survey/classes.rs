@@ -129,7 +129,7 @@ fn class(name: &str, version: &str, group: &[Instance], objects: &[Value], schem
         retain: Millis(0),
         values_schema: schema.to_string(),
         backup: None,
-spares: None,
+        spares: None,
         template: template.to_string(),
         created: Revision::default(),
     })?;

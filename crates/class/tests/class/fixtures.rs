@@ -25,7 +25,9 @@ pub(crate) fn version(name: &str, spec: &Value, files: Vec<(String, String)>) ->
             template["volumes"][volume["name"].as_str().unwrap()][setting] = volume[setting].clone();
         }
     }
-    for field in ["operatorVolumes", "secrets", "network", "podSecurity", "cede", "drops", "ready", "quiesce", "local", "sleep", "personalise"] {
+    for field in
+        ["operatorVolumes", "secrets", "network", "podSecurity", "cede", "drops", "ready", "quiesce", "local", "sleep", "personalise"]
+    {
         if let Some(value) = spec.get(field) {
             template[field] = value.clone();
         }
@@ -47,7 +49,7 @@ pub(crate) fn version(name: &str, spec: &Value, files: Vec<(String, String)>) ->
         retain: Millis(0),
         values_schema: spec.get("values").map_or_else(String::new, ToString::to_string),
         backup: None,
-spares: None,
+        spares: None,
         template: template.to_string(),
         created: Revision::default(),
     }

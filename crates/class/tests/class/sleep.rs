@@ -19,11 +19,13 @@ const MAP: &str = "{apiVersion: v1, kind: ConfigMap, metadata: {name: site, anno
 fn with_ports(ports: &str, open: &Value) -> Rendered {
     let settings = json!({"network": {"expose": {"service": "web", "port": 80}, "open": open}, "sleep": {"after": "15m"}});
     let class = class_of(settings, &format!("{}\n---\n{}", SERVICE.replace("PORTS", ports), WEB.replace("FIELDS", ""))).unwrap();
-    render(&class, &fixtures::tenant(&class, &json!({})), &Site { forwarder_image: Some("roadstead:1".to_owned()), ..fixtures::site() }).unwrap()
+    render(&class, &fixtures::tenant(&class, &json!({})), &Site { forwarder_image: Some("roadstead:1".to_owned()), ..fixtures::site() })
+        .unwrap()
 }
 
 fn with_spares(personalise: &[&str], manifests: &[&str]) -> Class {
-    let mut version = fixtures::version("shop", &json!({"personalise": personalise}), vec![("all.yaml".to_owned(), manifests.join("\n---\n"))]);
+    let mut version =
+        fixtures::version("shop", &json!({"personalise": personalise}), vec![("all.yaml".to_owned(), manifests.join("\n---\n"))]);
     version.spares = Some(Spares { count: 1, per: Per::Pool });
     Class::parse(&version).unwrap()
 }
@@ -75,10 +77,14 @@ fn each_port_of_the_shared_gate_admits_only_its_own_clients() {
 
 #[test]
 fn a_tenant_with_clients_that_no_gate_sees_cannot_sleep() {
-    let service = "{apiVersion: v1, kind: Service, metadata: {name: dns}, spec: {selector: {app: web}, ports: [{port: 53, protocol: UDP}]}}";
+    let service =
+        "{apiVersion: v1, kind: Service, metadata: {name: dns}, spec: {selector: {app: web}, ports: [{port: 53, protocol: UDP}]}}";
     let open = json!([{"service": "dns", "port": 53, "protocol": "UDP", "from": ["0.0.0.0/0"]}]);
     let ports = format!("{{port: 80}}]}}}}\n---\n{}", service.trim_end_matches("]}}"));
-    assert_eq!(with_ports(&ports, &open).gate.unwrap().unwrap().shared.unwrap_err(), "no gate can hold the connections to its open port 53");
+    assert_eq!(
+        with_ports(&ports, &open).gate.unwrap().unwrap().shared.unwrap_err(),
+        "no gate can hold the connections to its open port 53"
+    );
 }
 
 #[test]
@@ -105,7 +111,8 @@ fn taking_a_spare_adds_its_job_and_changes_no_other_workload() {
         (tenant.name, tenant.spare) = (Name::new(name).unwrap(), Some(Spare { first_name: Name::new("spare-1").unwrap(), is_taken }));
         render(&class, &tenant, &fixtures::site()).unwrap()
     });
-    let added: Vec<String> = taken.part(Part::Workloads).filter(|it| spare.part(Part::Workloads).all(|old| old != *it)).map(|it| it.id.to_string()).collect();
+    let added: Vec<String> =
+        taken.part(Part::Workloads).filter(|it| spare.part(Part::Workloads).all(|old| old != *it)).map(|it| it.id.to_string()).collect();
     assert_eq!((added, &taken.namespace.id), (vec!["Job/greet".to_owned()], &spare.namespace.id));
     assert_eq!((spare.ready_conditions.len(), taken.ready_conditions.len()), (0, 1));
 }

@@ -50,7 +50,7 @@ fn one(number: usize, owners: usize, random: &mut StdRng) -> DemoTenant {
         priority: 0,
         deletion_protection: false,
         deny_egress: false,
-sleep_after: None,
+        sleep: None,
         namespace: None,
         deadline: None,
         constraints: Constraints::default(),

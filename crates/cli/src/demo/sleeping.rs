@@ -29,7 +29,8 @@ pub(super) async fn tour(folder: &Path) -> Result<Vec<Check>, Failure> {
         if let Spec::Class(class) = &mut loaded.document.spec
             && loaded.document.name == CLASS
         {
-            class.local = Some(json!({"web": {"run": [program.to_string_lossy(), "demo-shop", "{{ port }}", "{{ volumes.data }}/orders"]}}));
+            class.local =
+                Some(json!({"web": {"run": [program.to_string_lossy(), "demo-shop", "{{ port }}", "{{ volumes.data }}/orders"]}}));
             (class.sleep, class.spares) = (Some(json!({"after": "15m"})), serde_json::from_value(json!(1)).ok());
             class.personalise = Some(json!(["Deployment/web"]));
         }
@@ -47,7 +48,8 @@ async fn sign_up_and_sleep(trial: &Trial, client: &Client, entry: &LocalEntry) -
 
     let sleep = async || Ok::<_, Failure>(client.tenants("", false, 1).await?.pop().and_then(|tenant| tenant.status?.sleep));
     until("the tenant cannot sleep", async || Ok(sleep().await?.is_some())).await?;
-    let request = v1::ControlSleepRequest { request_id: request_id(), name: TENANT.to_owned(), order: v1::SleepOrder::Sleep.into(), dry_run: false };
+    let request =
+        v1::ControlSleepRequest { request_id: request_id(), name: TENANT.to_owned(), order: v1::SleepOrder::Sleep.into(), dry_run: false };
     send!(client, "put the tenant to sleep", placement, control_sleep, request)?;
     until("the tenant stays awake", async || Ok(sleep().await?.is_some_and(|sleep| sleep.asleep))).await?;
     let begun = Instant::now();

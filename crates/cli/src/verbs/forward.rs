@@ -4,7 +4,9 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 
 use clap::Args;
-use roadstead_class::{FORWARDER_CERTIFICATES, FORWARDER_PORT, GATE_CONTROL_PORT, GATE_ORDER, GATE_ORIGIN, SHARED_GATE_FOLDER, SHARED_GATE_READY_PORT};
+use roadstead_class::{
+    FORWARDER_CERTIFICATES, FORWARDER_PORT, GATE_CONTROL_PORT, GATE_ORDER, GATE_ORIGIN, SHARED_GATE_FOLDER, SHARED_GATE_READY_PORT,
+};
 use roadstead_gate::{Destination, Limits, Pod, SharedPod, forward};
 use tokio::net::TcpListener;
 use tracing::info;

@@ -173,7 +173,11 @@ fn policy_of_kinds(privileged: bool, moves: bool) -> Value {
         ),
     ];
     let why = format!("prevents {AGENT} from taking over other namespaces, and from giving tenants rights outside of their namespace");
-    let rules = [rule("", &["namespaces", "namespaces/*"]), rule("rbac.authorization.k8s.io", &["rolebindings"]), rule("discovery.k8s.io", &["endpointslices"])];
+    let rules = [
+        rule("", &["namespaces", "namespaces/*"]),
+        rule("rbac.authorization.k8s.io", &["rolebindings"]),
+        rule("discovery.k8s.io", &["endpointslices"]),
+    ];
     policy(KINDS, &why, &json!({"resourceRules": rules}), &variables, &validations)
 }
 

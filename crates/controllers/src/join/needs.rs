@@ -100,7 +100,7 @@ pub fn parsed(class: &v1::Class) -> Result<Class, Error> {
         retain: Millis::default(),
         values_schema: class.values_schema_json.clone(),
         backup: None,
-spares: None,
+        spares: None,
         template: class.template_json.clone(),
         created: Revision::default(),
     };

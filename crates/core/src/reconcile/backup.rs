@@ -82,7 +82,9 @@ pub fn next(
         None => is_settled,
         // A sleeper may have been awake since its last backup, so it keeps its schedule. Its start and its stop delay a backup.
         Some(_) if tenant.wakes() || tenant.sleeps() && !seen.stopped => false,
-        Some(point) if is_stopped && !tenant.sleeps() => is_settled && (point.consistency != Consistency::Stopped || point.revision < backup.revision),
+        Some(point) if is_stopped && !tenant.sleeps() => {
+            is_settled && (point.consistency != Consistency::Stopped || point.revision < backup.revision)
+        }
         // A restored service may have forgotten later backups.
         Some(point) if is_settled && point.revision.incarnation < backup.revision.incarnation => true,
         // The difference also covers a clock that was set back.

@@ -77,10 +77,19 @@ pub struct Sleeper {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum SleepStage {
-    Awake { used_at: Timestamp, ready_at: Timestamp, has_gate: bool },
+    Awake {
+        used_at: Timestamp,
+        ready_at: Timestamp,
+        has_gate: bool,
+    },
     /// `turn` is set while the tenant waits for a place to wake.
-    Asleep { is_stopped: bool, turn: Option<Turn> },
-    Waking { since: Timestamp },
+    Asleep {
+        is_stopped: bool,
+        turn: Option<Turn>,
+    },
+    Waking {
+        since: Timestamp,
+    },
 }
 
 /// Tenants wake in this order.
@@ -156,7 +165,8 @@ impl Sleeper {
                     None => now.since((*used_at).max(*ready_at)) >= uses.after.max(SHORTEST_IDLE),
                 };
                 // A roll-out counts a version as tried only if the tenant was reported as ready with it.
-                let is_proved = |seen: &TenantSeen| seen.class_mark.is_none() || now.since(*ready_at) >= seen.time_to_prove.max(SHORTEST_IDLE);
+                let is_proved =
+                    |seen: &TenantSeen| seen.class_mark.is_none() || now.since(*ready_at) >= seen.time_to_prove.max(SHORTEST_IDLE);
                 let can_stop = known.is_some_and(|(seen, _)| may_stop(wanted, seen) && is_proved(seen));
                 let gives_up = |(_, since): (Revision, Timestamp)| {
                     !*has_gate || now.since(since) >= if is_settled && (can_stop || has_work) { ORDER_WAITS.0 } else { ORDER_WAITS.1 }
@@ -177,7 +187,8 @@ impl Sleeper {
 
 /// Whether the tenant would stop and start again without harm. A move needs the tenant as it is until the switch is over.
 fn may_stop(wanted: &TenantIntent, seen: &TenantSeen) -> bool {
-    let is_settled = wanted.copy.as_ref().is_none_or(|copy| copy.side == Side::Target && matches!(copy.stage, Stage::Soak | Stage::Cleanup));
+    let is_settled =
+        wanted.copy.as_ref().is_none_or(|copy| copy.side == Side::Target && matches!(copy.stage, Stage::Soak | Stage::Cleanup));
     let is_risky = seen.is_version_unproven || seen.stop_obstacle.is_some() || volume_being_deleted(wanted, seen).is_some();
     // After a restore of the placement service, no tenant starts until all clusters have reported.
     is_settled && !is_risky && !wanted.restore.awaits_reports

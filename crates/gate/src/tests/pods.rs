@@ -59,7 +59,8 @@ impl Cluster {
     }
 
     async fn order(&mut self, order: &Order) -> Status {
-        let call = Call { order: order.clone(), given_at_ms: 2, probe: self.probe.clone(), ports: None, patience: self.patience, sleep: None };
+        let call =
+            Call { order: order.clone(), given_at_ms: 2, probe: self.probe.clone(), ports: None, patience: self.patience, sleep: None };
         let call = serde_json::to_string(&call).unwrap();
         self.agent.write_all(format!("{call}\n").as_bytes()).await.unwrap();
         let mut line = String::new();

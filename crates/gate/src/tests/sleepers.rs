@@ -37,7 +37,8 @@ impl Agent {
         let (stream, gate) = start_pod(folder.path(), holds_alone_for).await;
         let monitor = Ignored { path: Some("/status/*".to_owned()), user_agent: None, status: 200 };
         let crawler = Ignored { path: None, user_agent: Some("googlebot".to_owned()), status: 503 };
-        let site = Site { sleep: Sleep { is_asleep: true, ignored: vec![monitor, crawler], has_page: true }, hold_s: 3600, ..Site::default() };
+        let site =
+            Site { sleep: Sleep { is_asleep: true, ignored: vec![monitor, crawler], has_page: true }, hold_s: 3600, ..Site::default() };
         let mut agent = Self { stream, number: 0, site, port: 0, application, gate, folder };
         // Another test may take the port between its release and the gate's attempt.
         while agent.port == 0 || !agent.set(true).await.deaf.is_empty() {

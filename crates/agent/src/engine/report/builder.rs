@@ -160,7 +160,8 @@ impl ReportBuilder {
         let sleep = if status.sleep.is_empty() { Vec::new() } else { self.sleep.news(&status.sleep, status.time) };
         let has_secrets = self.secrets.as_ref() != status.secrets;
         if contents.is_empty()
-            && notices.is_empty() && sleep.is_empty()
+            && notices.is_empty()
+            && sleep.is_empty()
             && !has_secrets
             && self.backups == status.backups
             && complete_at.is_none()

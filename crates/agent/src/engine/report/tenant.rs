@@ -85,7 +85,8 @@ impl TenantReport {
             seen: ObservedFacts { id: intent.id, epoch: newer_epoch.unwrap_or(intent.epoch), volumes: volumes(intent, seen), trouble },
             observed,
             class_digest: if hides_version { String::new() } else { (*class_digest).to_owned() },
-            is_scaled_to_zero: seen.is_scaled_to_zero && *condition == Condition::Running || intent.sleeps() && *condition == Condition::Stopped,
+            is_scaled_to_zero: seen.is_scaled_to_zero && *condition == Condition::Running
+                || intent.sleeps() && *condition == Condition::Stopped,
             short_volumes: seen.short_volumes.clone(),
         }
     }
@@ -244,7 +245,9 @@ fn trouble(status: &TenantStatus<'_>, cluster: &str, accepted: Option<&Trouble>,
         // The source keeps its volumes only if the placement service learns of a failing start before the tenant is stopped again.
         Condition::Progressing(why) if has_crashed_in_target(status) => Some(waits.paced(id, (TroubleKind::Waits, why), accepted, now)),
         // Otherwise every sleep would add events to the log.
-        Condition::Progressing(_) if status.intent.sleep.decided != Decided::Awake && now.since(waits.get(id, now).since) < USUAL_STOP => None,
+        Condition::Progressing(_) if status.intent.sleep.decided != Decided::Awake && now.since(waits.get(id, now).since) < USUAL_STOP => {
+            None
+        }
         Condition::Progressing(why) => waits.waiting(id, why, accepted, now),
         Condition::Late(why) => Some(waits.paced(id, (TroubleKind::Blocked, why), accepted, now)),
         Condition::VolumeLost(_) if status.intent.restore.has_unlisted_data => Some((

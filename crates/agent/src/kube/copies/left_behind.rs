@@ -134,9 +134,9 @@ pub(super) fn added_keys<'a>(objects: impl Iterator<Item = (&'a str, &'a ObjectM
 /// Names the Services whose addresses do not come from a selector. Kubernetes mirrors hand-made Endpoints to EndpointSlices.
 pub(super) fn given_addresses(slices: &[ObjectMeta]) -> Option<String> {
     let label = |slice: &ObjectMeta, name: &str| slice.labels.as_ref()?.get(name).cloned();
-    let given = slices
-        .iter()
-        .filter(|it| !matches!(label(it, "endpointslice.kubernetes.io/managed-by").as_deref(), Some("endpointslice-controller.k8s.io" | SLICE_MANAGER)));
+    let given = slices.iter().filter(|it| {
+        !matches!(label(it, "endpointslice.kubernetes.io/managed-by").as_deref(), Some("endpointslice-controller.k8s.io" | SLICE_MANAGER))
+    });
     let services: BTreeSet<String> = given.filter_map(|it| Some(format!("Service/{}", label(it, "kubernetes.io/service-name")?))).collect();
     Some(format!("Endpoints and EndpointSlices that others have created are not copied: those of {}", first_of(&Vec::from_iter(services))?))
 }

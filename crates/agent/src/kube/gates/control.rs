@@ -22,12 +22,12 @@ impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Stream for T {}
 
 /// Connects to the port at which a gate takes orders.
 pub(super) async fn open(pods: &Api<Pod>, name: &str) -> Result<Box<dyn Stream>, Failed> {
-        let forwarded = tokio::time::timeout(ANSWER_WITHIN, pods.portforward(name, &[GATE_CONTROL_PORT])).await;
-        let mut forwarder = forwarded.map_err(|_| errors::retry(format!("Pod/{name} does not answer")))?.map_err(|error| {
-            errors::retry(format!("Pod/{name} takes no orders ({error}); if the agent lacks a right, run `roadstead join --apply` again"))
-        })?;
-        let stream = forwarder.take_stream(GATE_CONTROL_PORT).ok_or_else(|| errors::retry(format!("Pod/{name} has no port for orders")))?;
-Ok(Box::new(stream))
+    let forwarded = tokio::time::timeout(ANSWER_WITHIN, pods.portforward(name, &[GATE_CONTROL_PORT])).await;
+    let mut forwarder = forwarded.map_err(|_| errors::retry(format!("Pod/{name} does not answer")))?.map_err(|error| {
+        errors::retry(format!("Pod/{name} takes no orders ({error}); if the agent lacks a right, run `roadstead join --apply` again"))
+    })?;
+    let stream = forwarder.take_stream(GATE_CONTROL_PORT).ok_or_else(|| errors::retry(format!("Pod/{name} has no port for orders")))?;
+    Ok(Box::new(stream))
 }
 
 /// A connection to a gate. The gate ends a hold some time after this value is dropped.

@@ -80,7 +80,14 @@ impl Drop for Stopping {
 
 impl Gates {
     pub(super) fn new(writer: Arc<Writer>, facts: watch::Receiver<Option<ClusterFacts>>) -> Self {
-        Self { shared: Arc::new(SharedGate::new(writer.clone())), writer, facts, key: watch::Sender::new(None), tasks: Mutex::default(), failed_updates: Mutex::default() }
+        Self {
+            shared: Arc::new(SharedGate::new(writer.clone())),
+            writer,
+            facts,
+            key: watch::Sender::new(None),
+            tasks: Mutex::default(),
+            failed_updates: Mutex::default(),
+        }
     }
 
     /// Sets the key from which the keys of links are derived.
@@ -94,7 +101,9 @@ impl Gates {
         self.failed_updates().retain(|id, digest| tenants.get(id).and_then(digest_of).as_ref() == Some(digest));
         let config_maps = cluster.kind_of("v1", "ConfigMap");
         let namespaces = |id: &TenantId| cluster.by_tenant.get(id).into_iter().flatten().filter_map(|name| cluster.namespaces.get(name));
-        let has_gate = |id: &TenantId| namespaces(id).any(|ns| config_maps.and_then(|kind| ns.objects.get(&kind)).is_some_and(|maps| maps.contains_key(GATE)));
+        let has_gate = |id: &TenantId| {
+            namespaces(id).any(|ns| config_maps.and_then(|kind| ns.objects.get(&kind)).is_some_and(|maps| maps.contains_key(GATE)))
+        };
         let policy = shared_gate_policy();
         let has_policy = |ns: &NamespaceState| cluster.object(ns, &policy).is_some();
         let shares = |id: &TenantId| tenants[id].sleep().is_some() || namespaces(id).any(has_policy);
@@ -208,9 +217,13 @@ impl Gates {
 
     fn start(&self, tenant: &DesiredTenant, restart: Option<Restart>, is_removed: bool) -> Running {
         let restart = restart.filter(|_| wish::may_restart(tenant)).map(|step| (step, Instant::now()));
-        let (wish, (sender, progress)) =
-            (watch::Sender::new(Wish { tenant: tenant.clone(), restart, stop: Stop::NotBegun }), watch::channel(Progress { is_removed, ..Progress::default() }));
-        let handle = tokio::spawn(Task::new(self.writer.clone(), self.shared.clone(), self.facts.clone(), self.key.subscribe(), wish.clone(), sender).run());
+        let (wish, (sender, progress)) = (
+            watch::Sender::new(Wish { tenant: tenant.clone(), restart, stop: Stop::NotBegun }),
+            watch::channel(Progress { is_removed, ..Progress::default() }),
+        );
+        let handle = tokio::spawn(
+            Task::new(self.writer.clone(), self.shared.clone(), self.facts.clone(), self.key.subscribe(), wish.clone(), sender).run(),
+        );
         Running { wish, progress, handle }
     }
 

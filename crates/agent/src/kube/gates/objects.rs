@@ -10,7 +10,9 @@ use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
 use kube::api::ListParams;
-use roadstead_class::{FORWARDER, GATE, GATE_LABEL, GATE_ORDER, GATE_ORIGIN, GatePlan, Manifest, ObjectId, SHARED_GATE, TENANT_LABEL, scales};
+use roadstead_class::{
+    FORWARDER, GATE, GATE_LABEL, GATE_ORDER, GATE_ORIGIN, GatePlan, Manifest, ObjectId, SHARED_GATE, TENANT_LABEL, scales,
+};
 use roadstead_core::model::Role;
 use roadstead_core::model::migration::{Side, Stage};
 use roadstead_core::reconcile::{NamespaceSeen, Part};

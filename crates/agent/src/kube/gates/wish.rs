@@ -130,7 +130,16 @@ pub(super) struct Progress {
 
 impl Default for Progress {
     fn default() -> Self {
-        Self { state: GateState::Starting, may_stop_in: None, delays_update: false, is_removed: false, is_shared: false, sight: GateState::Starting, is_dormant: false, may_fall_asleep: false }
+        Self {
+            state: GateState::Starting,
+            may_stop_in: None,
+            delays_update: false,
+            is_removed: false,
+            is_shared: false,
+            sight: GateState::Starting,
+            is_dormant: false,
+            may_fall_asleep: false,
+        }
     }
 }
 
@@ -166,7 +175,7 @@ mod tests {
             retain: Millis(0),
             values_schema: String::new(),
             backup: None,
-spares: None,
+            spares: None,
             template: template.to_string(),
             created: Revision::default(),
         };

@@ -58,7 +58,8 @@ fn routed_body<'a>(cluster: &ClusterState, ns: &NamespaceState, rendered: &'a Re
         keep_open_for_service(&mut body, cluster, ns, rendered, manifest);
     }
     // `gates` leads the Service to the gate and back. Without a gate, the Service is repaired.
-    if let Some(live) = (manifest.id.kind == "Service").then(|| cluster.object(ns, &manifest.id)).flatten().filter(|live| live.leads_to_gate)
+    if let Some(live) =
+        (manifest.id.kind == "Service").then(|| cluster.object(ns, &manifest.id)).flatten().filter(|live| live.leads_to_gate)
         && cluster.object(ns, &if live.leads_to_shared_gate { shared_gate_policy() } else { gate_deployment() }).is_some()
     {
         rendered.lead_to_gate(body.to_mut());

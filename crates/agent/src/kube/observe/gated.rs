@@ -54,5 +54,7 @@ pub(crate) fn is_gate_outdated(cluster: &ClusterState, ns: &NamespaceState, rend
         let origin = &plan.services.iter().find(|service| service.id == *id)?.origin;
         plan.objects.iter().find(|object| object.id.name == *origin).map(|new| target(&new.body))
     };
-    services(cluster, ns, |live| live.leads_to_gate).iter().any(|id| origin(cluster, ns, &id.name).is_some_and(|old| planned(id) != Some(target(&old))))
+    services(cluster, ns, |live| live.leads_to_gate)
+        .iter()
+        .any(|id| origin(cluster, ns, &id.name).is_some_and(|old| planned(id) != Some(target(&old))))
 }

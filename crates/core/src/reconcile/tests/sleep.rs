@@ -64,7 +64,13 @@ fn a_tenant_stays_awake_while_its_stop_could_do_harm() {
         |case| case.seen.has_running_job = true,
         |case| case.seen.is_version_unproven = true,
         |case| case.seen.stop_obstacle = Some(String::new()),
-        |case| case.seen.volumes.values_mut().for_each(|it| if let VolumeSeen::Present { uid, .. } = *it { *it = VolumeSeen::Deleting { uid } }),
+        |case| {
+            case.seen.volumes.values_mut().for_each(|it| {
+                if let VolumeSeen::Present { uid, .. } = *it {
+                    *it = VolumeSeen::Deleting { uid }
+                }
+            })
+        },
         |case| drop(case.seen.parts.insert(Part::Workloads, PartSeen::Waits(String::new()))),
         |case| case.uses.gate = GateState::Starting,
         |case| case.uses.is_backed_up = true,

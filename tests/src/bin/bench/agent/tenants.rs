@@ -81,7 +81,7 @@ fn version() -> Result<ClassVersion> {
         retain: Millis::from_secs(3600),
         values_schema: r#"{"properties": {"theme": {"type": "string", "default": "plain"}}}"#.to_owned(),
         backup: None,
-spares: None,
+        spares: None,
         template: template.to_string(),
         created: Revision::default(),
     })
@@ -189,7 +189,8 @@ impl Renderer {
             adoption: None,
             refill: None,
             deny_egress: false,
-sleep: Default::default(), spare: None,
+            sleep: Default::default(),
+            spare: None,
             links: Default::default(),
             restore: Default::default(),
             vacated: Default::default(),

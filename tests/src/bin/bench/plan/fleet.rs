@@ -120,7 +120,7 @@ fn put_class(class: usize) -> Result<Command> {
         retain: Millis(0),
         values_schema: String::new(),
         backup: None,
-spares: None,
+        spares: None,
         template: String::new(),
         created: Revision::default(),
     };
@@ -133,8 +133,14 @@ fn declare(state: &State, number: usize, site: &Site) -> Result<Vec<Command>> {
     let [cpu, memory, pods, storage, attachments, tenant_cap] = site.limits;
     let mut commands = Vec::new();
     if state.pool(pool.as_str()).is_none() {
-        let spec =
-            PoolSpec { name: pool.clone(), kind: PoolKind::Home, order: 0, price_micros: site.price_micros, policy: PoolPolicy::Spread, sleep_share: 100 };
+        let spec = PoolSpec {
+            name: pool.clone(),
+            kind: PoolKind::Home,
+            order: 0,
+            price_micros: site.price_micros,
+            policy: PoolPolicy::Spread,
+            sleep_share: 100,
+        };
         commands.push(Command::PutPricedPool { spec, egress: EgressPrice(EGRESS_MICROS), expected: None });
     }
     let spec = ClusterSpec {
@@ -180,7 +186,8 @@ fn tenant(name: String, shape: Shape, region: usize) -> Result<TenantSpec> {
         deny_egress: false,
         adoption: None,
         backup: None,
-sleep_after: None, spare: None,
+        sleep_after: None,
+        spare: None,
         deadline: None,
         constraints: Arc::new(Constraints { regions, ..Constraints::default() }),
         requests: Requests::default(),

@@ -60,7 +60,14 @@ pub(crate) async fn run() -> Result<Report> {
 async fn start(folder: &Path, application: SocketAddr) -> Result<()> {
     let control = TcpListener::bind("127.0.0.1:0").await?;
     let (mut agent, time) = (BufReader::new(TcpStream::connect(control.local_addr()?).await?), Duration::from_secs(30));
-    let pod = SharedPod { addresses: vec![GATE.into()], control, ready_port: 0, file: folder.join("sites"), holds_alone_for: time, serves_on_for: time };
+    let pod = SharedPod {
+        addresses: vec![GATE.into()],
+        control,
+        ready_port: 0,
+        file: folder.join("sites"),
+        holds_alone_for: time,
+        serves_on_for: time,
+    };
     tokio::spawn(pod.run(std::future::pending()));
     let rule = |name: &str| Ignored { path: None, user_agent: Some(name.to_owned()), status: 503 };
     let site = |port: u16| Site {

@@ -104,7 +104,12 @@ async fn start_by_hand(clusters: &Clusters, is_in_order: bool) -> Result<Duratio
     db.patch_scale("db", &params, &to(1)).await?;
     if is_in_order {
         let is_ready = |set: &StatefulSet| set.status.as_ref().is_some_and(|status| status.ready_replicas == Some(1));
-        watcher(db, watcher::Config::default()).applied_objects().try_filter(|set| std::future::ready(is_ready(set))).boxed().try_next().await?;
+        watcher(db, watcher::Config::default())
+            .applied_objects()
+            .try_filter(|set| std::future::ready(is_ready(set)))
+            .boxed()
+            .try_next()
+            .await?;
     }
     web.patch_scale("web", &params, &to(1)).await?;
     while clusters.ask(0, PEER, ("POST", "/"), "order").await.is_err() {

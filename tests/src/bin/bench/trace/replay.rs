@@ -98,7 +98,8 @@ impl Fleet {
             deny_egress: false,
             adoption: None,
             backup: None,
-sleep_after: None, spare: None,
+            sleep_after: None,
+            spare: None,
             deadline: None,
             constraints: Arc::new(Constraints::default()),
             requests: Requests::default(),
@@ -124,7 +125,8 @@ sleep_after: None, spare: None,
 
     /// Declares one pool with the policy `pack`, one class, and the clusters with their first reports.
     fn declare(&mut self) -> Result<()> {
-        let pool = PoolSpec { name: name("home")?, kind: PoolKind::Home, order: 0, price_micros: 0, policy: PoolPolicy::Pack, sleep_share: 100 };
+        let pool =
+            PoolSpec { name: name("home")?, kind: PoolKind::Home, order: 0, price_micros: 0, policy: PoolPolicy::Pack, sleep_share: 100 };
         let class = ClassVersion {
             name: name("pod")?,
             version: VERSION.to_owned(),
@@ -133,7 +135,7 @@ sleep_after: None, spare: None,
             retain: Millis(0),
             values_schema: String::new(),
             backup: None,
-spares: None,
+            spares: None,
             template: String::new(),
             created: Revision::default(),
         };

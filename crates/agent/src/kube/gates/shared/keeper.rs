@@ -12,8 +12,8 @@ use kube::runtime::watcher::{Config, Event};
 use kube::{Api, Resource, ResourceExt};
 use roadstead_class::{GATE_LABEL, GATE_NAMESPACE};
 use serde::de::DeserializeOwned;
-use tokio::time::{Instant, sleep, timeout};
 use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
 use super::connection::attend;

@@ -19,9 +19,9 @@ use tokio::task::JoinSet;
 
 pub(crate) use self::objects::SLICE_MANAGER;
 pub(super) use self::objects::{apply, delete, gate_policy, tenant_policy};
+use self::state::Board;
 pub use self::state::PORTS;
 pub(super) use self::state::State;
-use self::state::Board;
 use crate::kube::actions::Writer;
 
 pub(super) struct SharedGate {

@@ -3,7 +3,9 @@
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::api::{ApiResource, DeleteParams, DynamicObject, GroupVersionKind, Patch, PatchParams};
 use kube::{Api, Client, ResourceExt};
-use roadstead_class::{GATE, GATE_LABEL, GATE_NAMESPACE, GatePlan, SHARED_GATE, SHARED_GATE_FOLDER, SHARED_GATE_READY_PORT, SharedPort, TENANT_LABEL};
+use roadstead_class::{
+    GATE, GATE_LABEL, GATE_NAMESPACE, GatePlan, SHARED_GATE, SHARED_GATE_FOLDER, SHARED_GATE_READY_PORT, SharedPort, TENANT_LABEL,
+};
 use serde_json::{Value, json};
 
 use super::state::{Route, Slice, SliceId};
@@ -64,7 +66,8 @@ pub(super) fn workload(plan: &GatePlan) -> Vec<Value> {
         pod["imagePullSecrets"] = own["imagePullSecrets"].clone();
     }
     let tenants = json!({"to": [{"namespaceSelector": {"matchExpressions": [{"key": TENANT_LABEL, "operator": "Exists"}]}}]});
-    let dns: Value = [53, 5353].iter().flat_map(|port| ["UDP", "TCP"].map(|protocol| json!({"protocol": protocol, "port": port}))).collect();
+    let dns: Value =
+        [53, 5353].iter().flat_map(|port| ["UDP", "TCP"].map(|protocol| json!({"protocol": protocol, "port": port}))).collect();
     let deployment = json!({
         "replicas": 2,
         "minReadySeconds": 10,
@@ -107,10 +110,12 @@ pub(crate) fn tenant_policy((namespace, tenant): (&str, &str), ports: &[SharedPo
 }
 
 pub(super) fn slice_body((namespace, name): &SliceId, slice: Option<&Slice>) -> Value {
-    let mut body = json!({"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "metadata": {"name": name, "namespace": namespace}});
+    let mut body =
+        json!({"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "metadata": {"name": name, "namespace": namespace}});
     let Some(Slice { tenant, routes, is_ipv6, addresses }) = slice else { return body };
     let service = routes.first().map(|route| &route.service);
-    body["metadata"]["labels"] = json!({"kubernetes.io/service-name": service, MANAGED_BY: SLICE_MANAGER, TENANT_LABEL: tenant.to_string()});
+    body["metadata"]["labels"] =
+        json!({"kubernetes.io/service-name": service, MANAGED_BY: SLICE_MANAGER, TENANT_LABEL: tenant.to_string()});
     body["metadata"]["annotations"] = json!({ROUTES: json!(routes).to_string()});
     body["addressType"] = json!(if *is_ipv6 { "IPv6" } else { "IPv4" });
     let port = |route: &Route| json!({"name": route.name, "protocol": "TCP", "port": route.port, "appProtocol": route.app_protocol});

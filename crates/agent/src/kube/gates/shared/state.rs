@@ -142,7 +142,14 @@ impl State {
                 Carries::Connections => Traffic::Connections,
                 Carries::Other => Traffic::Other,
             };
-            Some(Route { service: it.service.clone(), name: it.name.clone(), app_protocol: it.app_protocol.clone(), port, to: it.to.clone(), carries })
+            Some(Route {
+                service: it.service.clone(),
+                name: it.name.clone(),
+                app_protocol: it.app_protocol.clone(),
+                port,
+                to: it.to.clone(),
+                carries,
+            })
         };
         let routes: Vec<Route> = ports.iter().map(route).collect::<Option<_>>()?;
         let tenant = self.tenants.entry(id).or_default();
@@ -217,7 +224,14 @@ impl State {
 
     /// Whether all pods listen on a tenant's ports, and report its use.
     pub(crate) fn listens_for(&self, id: TenantId) -> bool {
-        let is_deaf = || self.pods.iter().flatten().filter_map(|(_, pod)| pod.usage.as_ref()).flat_map(|it| &it.deaf).any(|it| parse_tenant(it) == Some(id));
+        let is_deaf = || {
+            self.pods
+                .iter()
+                .flatten()
+                .filter_map(|(_, pod)| pod.usage.as_ref())
+                .flat_map(|it| &it.deaf)
+                .any(|it| parse_tenant(it) == Some(id))
+        };
         self.tenants.get(&id).is_some_and(|tenant| self.is_confirmed(tenant.routed_in)) && !is_deaf()
     }
 
@@ -263,7 +277,8 @@ impl State {
 
     /// The slices to write, and with `None` those to delete. Forgets the tenants that nothing leads to any more.
     pub(super) fn slice_changes(&mut self) -> Vec<(SliceId, TenantId, Option<Slice>)> {
-        let forgotten: Vec<_> = self.tenants.iter().filter(|(id, it)| it.is_published.is_none() && !self.has_slices(**id)).map(|it| *it.0).collect();
+        let forgotten: Vec<_> =
+            self.tenants.iter().filter(|(id, it)| it.is_published.is_none() && !self.has_slices(**id)).map(|it| *it.0).collect();
         for id in forgotten {
             self.tenants.remove(&id);
         }
@@ -288,7 +303,8 @@ impl State {
         let is_own = |key: &SliceId, slice: &Slice| self.tenants.get(&slice.tenant).is_some_and(|tenant| tenant.namespace == key.0);
         let gone = existing.iter().filter(|(key, slice)| !wanted.contains_key(*key) && is_own(key, slice));
         let mut changes: Vec<_> = gone.map(|(key, slice)| (key.clone(), slice.tenant, None)).collect();
-        changes.extend(wanted.into_iter().filter(|(key, slice)| existing.get(key) != Some(slice)).map(|(key, it)| (key, it.tenant, Some(it))));
+        changes
+            .extend(wanted.into_iter().filter(|(key, slice)| existing.get(key) != Some(slice)).map(|(key, it)| (key, it.tenant, Some(it))));
         // Clients of awake tenants notice a missing pod first.
         changes.sort_by_key(|(_, id, _)| self.tenants[id].site.sleep.is_asleep);
         changes

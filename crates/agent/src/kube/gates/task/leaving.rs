@@ -67,7 +67,13 @@ impl Task {
         self.progress.send_if_modified(|progress| std::mem::replace(&mut progress.state, GateState::Starting) != GateState::Starting);
         let receives = runs && !work.desired.intent.links.from.is_empty();
         if receives || work.live(&gate_deployment()).is_some() {
-            let order = if is_dormant { Order::Hold } else if runs { Order::Pass } else { Order::Refuse };
+            let order = if is_dormant {
+                Order::Hold
+            } else if runs {
+                Order::Pass
+            } else {
+                Order::Refuse
+            };
             self.give(work, order, None).await;
         }
         // The gate ends just before its namespace.

@@ -266,7 +266,8 @@ impl Task {
         };
         let sleep = work.desired.sleep_at_gate().map(|sleep| Sleep { is_asleep: self.sharing.is_dormant, ..sleep });
         let call = self.gate.call.insert(Call { order, given_at_ms, probe, ports, patience: self.patience(), sleep }).clone();
-        let is_final = is_final(&call.order) || self.gate.stays.is_some() && !work.desired.intent.links.from.is_empty() && work.desired.sleep().is_none();
+        let is_final = is_final(&call.order)
+            || self.gate.stays.is_some() && !work.desired.intent.links.from.is_empty() && work.desired.sleep().is_none();
         let drains = |status: Status| call.order == Order::Hold && status.drained.is_none();
         if self.gate.answer.is_some_and(|(status, at)| is_final || !drains(status) && at.elapsed() < CALL_EVERY) {
             return;

@@ -54,7 +54,8 @@ impl Task {
         let start = plan_of(work.desired).filter(|_| sharing.is_dormant && intent.role == Role::Run).map(|plan| work.start(plan));
         let start = start.map(|start| if wish.is_stopping() { Start::NotBegun } else { start });
         sharing.partly_started = (start == Some(Start::Partly)).then(|| sharing.partly_started.unwrap_or_else(Instant::now));
-        let is_starting = start.is_some_and(|it| it != Start::Complete) && sharing.partly_started.is_none_or(|at| at.elapsed() < OTHERS_WITHIN);
+        let is_starting =
+            start.is_some_and(|it| it != Start::Complete) && sharing.partly_started.is_none_or(|at| at.elapsed() < OTHERS_WITHIN);
         sharing.is_dormant = intent.sleeps() || is_starting;
         if self.shared.read(|gate| gate.knows(intent.id)) {
             let sleep = Sleep { is_asleep: sharing.is_dormant, ..work.desired.sleep_at_gate().unwrap_or_default() };
@@ -92,7 +93,8 @@ impl Task {
         let is_shared = work.has_shared_gate() || self.shared.read(|gate| gate.knows(intent.id));
         self.progress.send_if_modified(|progress| {
             let before = progress.clone();
-            (progress.sight, progress.is_dormant, progress.may_fall_asleep, progress.is_shared) = (sight, is_dormant, may_fall_asleep, is_shared);
+            (progress.sight, progress.is_dormant, progress.may_fall_asleep, progress.is_shared) =
+                (sight, is_dormant, may_fall_asleep, is_shared);
             *progress != before
         });
         match () {
@@ -117,7 +119,8 @@ impl Task {
             return Ok(false);
         }
         let rendered = work.desired.rendered.as_ref().map_err(errors::retry)?;
-        let has_objects = work.has_shared_gate() && plan.objects.iter().all(|it| !it.id.name.starts_with(GATE_ORIGIN) || work.live(&it.id).is_some());
+        let has_objects =
+            work.has_shared_gate() && plan.objects.iter().all(|it| !it.id.name.starts_with(GATE_ORIGIN) || work.live(&it.id).is_some());
         self.sharing.prepared.take_if(|(known, _)| !Arc::ptr_eq(known, rendered) || !has_objects);
         self.sharing.refuted.take_if(|at| at.elapsed() >= PROOF.1);
         let is_outdated = self.sharing.prepared.is_none() && work.is_gate_outdated();
@@ -159,7 +162,8 @@ impl Task {
 
     async fn prepare(&self, work: &TenantWork<'_>, plan: &GatePlan, ports: &[SharedPort]) -> Result<(), Failed> {
         let (id, marker) = (work.desired.intent.id, shared_gate_policy());
-        let routes = self.shared.change(|gate| gate.route(id, &work.namespace, ports)).ok_or_else(|| errors::retry("it has no free port"))?;
+        let routes =
+            self.shared.change(|gate| gate.route(id, &work.namespace, ports)).ok_or_else(|| errors::retry("it has no free port"))?;
         let uid = work.namespace_uid().ok_or_else(|| errors::retry("the tenant's namespace is gone"))?;
         let origins = || plan.objects.iter().filter(|it| it.id.name.starts_with(GATE_ORIGIN));
         let of_gate = gate_policy((&work.namespace, &uid), ports, &routes);
@@ -167,7 +171,9 @@ impl Task {
         let all = json!([of_gate, of_tenant, Vec::from_iter(origins().map(|it| &it.body))]).to_string();
         let (digest, known) = (blake3::hash(all.as_bytes()).to_hex().to_string(), work.live(&marker));
         // Otherwise a new agent would write the objects of all sleepers at once.
-        if known.is_some_and(|live| live.managed.to_value()["metadata"]["annotations"][PREPARED] == digest) && origins().all(|it| work.live(&it.id).is_some()) {
+        if known.is_some_and(|live| live.managed.to_value()["metadata"]["annotations"][PREPARED] == digest)
+            && origins().all(|it| work.live(&it.id).is_some())
+        {
             return Ok(());
         }
         work.writer.apply(&marker, &work.namespace, &of_tenant, MANAGER).await?;
