@@ -9,6 +9,7 @@ use roadstead_core::model::intent::{ClusterIntent, TenantIntent};
 use roadstead_core::model::migration::Side;
 use roadstead_core::model::rollout::{ReadyReport, ReadyTenant};
 use roadstead_core::model::shared_storage::{ObservedVolumes, StorageAsk};
+use roadstead_core::model::sleep::{SleepCommand, SleepIntent};
 use roadstead_core::model::{
     Ask, Capacity, ClusterInfo, GrowthReport, GrowthRoom, Incarnation, Millis, Name, Observation, ObservedFacts, ObservedPhase,
     ObservedTenant, Owner, Report, Requests, Revision, Role, RolloutAsk, ShardId, TenantId, Timestamp, TroubleKind, VolumeUid,
@@ -25,6 +26,7 @@ use crate::network::Micros;
 use crate::planted::PlantedFault;
 use crate::rng::Rng;
 use crate::shared_disks::DRIVER;
+use crate::sleep::Sleepers;
 
 /// Time between two complete reports in microseconds. Reports must be repeated, because their effect can change. For example, the report
 /// "stopped" has no effect on a hibernated tenant, but completes the deletion once that tenant is deleted.
@@ -64,6 +66,7 @@ pub struct Agent {
     /// Copies of the volumes of tenants that move.
     pub movers: Movers,
     pub backups: Backups,
+    sleepers: Sleepers,
     /// Reports that the placement service has accepted.
     accepted: BTreeMap<TenantId, TenantReport>,
     /// Reports in the last message, which is not yet answered.
@@ -101,6 +104,7 @@ impl Agent {
             busy: BTreeMap::new(),
             movers: Movers::default(),
             backups: Backups::default(),
+            sleepers: Sleepers::default(),
             accepted: BTreeMap::new(),
             sent: BTreeMap::new(),
             next_full_report: 0,
@@ -129,6 +133,7 @@ impl Agent {
             busy: BTreeMap::new(),
             movers: Movers::default(),
             backups: Backups::default(),
+            sleepers: Sleepers::default(),
             accepted: BTreeMap::new(),
             sent: BTreeMap::new(),
             next_full_report: 0,
@@ -386,8 +391,20 @@ impl Agent {
         self.observe(cluster, now, None);
         let round = reconcile(&self.intent, &self.observed, &self.limits, &mut self.memory.clone(), Timestamp(now / 1000));
         let ready = round.steps.iter().filter(|(_, step)| step.condition == Condition::Running).filter_map(|(id, _)| self.intent_of(*id));
-        let tenants = ready.map(|intent| ReadyTenant { id: intent.id, epoch: intent.epoch, version: intent.version.clone() }).collect();
+        let tenants = ready
+            .filter(|intent| !self.sleepers.is_asleep(intent.id))
+            .map(|intent| ReadyTenant { id: intent.id, epoch: intent.epoch, version: intent.version.clone() })
+            .collect();
         Ask::Rollout(RolloutAsk::Ready(Box::new(ReadyReport { cluster: cluster.name.clone(), uid: cluster.uid.clone(), tenants })))
+    }
+
+    /// Lets tenants fall asleep and wake, and reports all of them.
+    pub fn report_sleep(&mut self, cluster: &Cluster, rng: &mut Rng) -> Ask {
+        // Forget the unanswered reports, so that the answer to this message does not count as the answer to those reports.
+        self.sent.clear();
+        self.movers.forget_sent();
+        let tenants = self.sleepers.advance(&self.intent, rng);
+        Ask::Sleep(SleepCommand::Report { cluster: cluster.name.clone(), uid: cluster.uid.clone(), tenants })
     }
 
     /// Reports a random amount by which the cluster's node groups may still grow.
@@ -482,7 +499,7 @@ fn removal_intent(id: TenantId, home: &NamespaceSeen) -> Option<TenantIntent> {
         adoption: None,
         refill: None,
         deny_egress: false,
-        sleep: roadstead_core::model::sleep::SleepIntent::default(),
+        sleep: SleepIntent::default(),
         spare: None,
         links: Default::default(),
         restore: Default::default(),

@@ -10,9 +10,10 @@ use roadstead_core::model::capacity::CapacityAsk;
 use roadstead_core::model::intent::ClusterIntent;
 use roadstead_core::model::migration::{Control, MoveOptions, Stage};
 use roadstead_core::model::shared_storage::StorageAsk;
+use roadstead_core::model::sleep::{Order, SleepCommand};
 use roadstead_core::model::{
-    Ask, Bytes, Constraints, Desired, Incarnation, Millis, Name, Owner, Principal, RequestId, Requests, Retry, Revision, RolloutAsk,
-    TenantSpec,
+    Ask, Bytes, Constraints, Desired, Incarnation, Millis, Name, Owner, PoolPolicy, Principal, RequestId, Requests, Retry, Revision,
+    RolloutAsk, TenantSpec,
 };
 use roadstead_core::state::State;
 
@@ -25,6 +26,8 @@ use crate::rng::Rng;
 
 /// Number of names for clients' tenants. It is small, so that different clients use the same names.
 const NAMES: u64 = 30;
+/// Percentage of requests that are about sleep, in runs with sleepers.
+const SLEEP_PERCENT: u64 = 10;
 /// Number of registers: tenants that clients change and read but never release, to check linearizability.
 pub const REGISTERS: u64 = 2;
 /// Largest number of operations on one register; the linearizability check cannot handle many more.
@@ -144,6 +147,7 @@ impl Caller {
             Task::Request(Ask::Capacity(CapacityAsk::Report { .. }) | Ask::ReportFindings(_) | Ask::ReportOrphans(_)) => None,
             Task::Request(Ask::Storage(StorageAsk::ReportDrivers { .. } | StorageAsk::ReportVolumes { .. })) => None,
             Task::Request(Ask::Backup(command)) if matches!(**command, BackupCommand::Report(_)) => None,
+            Task::Request(Ask::Sleep(SleepCommand::Report { .. })) => None,
             Task::Request(_) => Some(Retry { id, fingerprint: self.serial }),
             Task::Read(_) | Task::AddMember(..) | Task::RemoveMember(_) | Task::TransferLeadership | Task::Restore(_) => None,
         };
@@ -164,6 +168,9 @@ impl Caller {
             return (Task::Request(draw_move(rng, moving)), None);
         }
         let name = fleet::name(&format!("t{}", rng.below(NAMES)));
+        if profile.sleeps && rng.percent(SLEEP_PERCENT) {
+            return (Task::Request(draw_sleep(rng, name)), None);
+        }
         *last_value += 1;
         let value = *last_value;
         let class = if rng.percent(75) { "small" } else { "large" };
@@ -173,6 +180,9 @@ impl Caller {
                 let mut spec = tenant(&name, rng.below(4), class, value);
                 if rng.percent(30) {
                     spec.desired = Desired::Hibernated;
+                }
+                if profile.sleeps && rng.percent(30) {
+                    spec.sleep_after = Some(Millis(0));
                 }
                 if rng.percent(20) {
                     spec.volumes = vec![(fleet::name("data"), Bytes(2 << 30))];
@@ -197,6 +207,15 @@ impl Caller {
             }
         };
         (Task::Request(ask), None)
+    }
+}
+
+/// Draws an order for a tenant, or another share for the pool.
+fn draw_sleep(rng: &mut Rng, name: Name) -> Ask {
+    match rng.below(10) {
+        0..5 => Ask::Sleep(SleepCommand::Order { name, order: Order::Sleep }),
+        5..8 => Ask::Sleep(SleepCommand::Order { name, order: Order::Wake }),
+        _ => fleet::put_pool(PoolPolicy::Spread, rng.between(20, 100) as u32),
     }
 }
 

@@ -201,6 +201,9 @@ impl ClusterChecks {
         if stop || restore.is_some_and(|it| matches!(it.stage, RestoreStage::Save | RestoreStage::Write) || state.revision() > at) {
             decided.stopped.insert((tenant.id, binding.epoch));
         }
+        if remove && tenant.spec.is_spare() {
+            decided.approved.insert((tenant.id, binding.epoch));
+        }
         if remove {
             decided.removed.insert((tenant.id, binding.epoch));
         }
@@ -469,6 +472,9 @@ fn tenant_unsettled(state: &State, tenant: &Tenant, namespace: Option<&Namespace
         (Phase::Bound { running, .. }, Desired::Running) if !lost => {
             if pods != Pods::Running {
                 return Some("it should run, but does not".to_owned());
+            }
+            if state.sleep_of(tenant.id).is_some_and(|sleep| sleep.order.is_some()) {
+                return Some("its order is not answered".to_owned());
             }
             (!running).then(|| "it runs, but the service does not know it".to_owned())
         }

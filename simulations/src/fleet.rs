@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use roadstead_core::model::backup::{BackupCommand, BackupPolicy, Keep, StoreSpec};
 use roadstead_core::model::secret::PublicKey;
 use roadstead_core::model::shared_storage::StorageAsk;
+use roadstead_core::model::sleep::FULL_SHARE;
+use roadstead_core::model::spare::{Per, Spares};
 use roadstead_core::model::{
     Ask, Bytes, ClassVersion, ClusterSpec, Millicores, Millis, Name, PodSize, PolicySpec, PoolKind, PoolPolicy, PoolSpec, Requests,
     Resources, Revision, Shape, TenantSpec, VolumeSpec,
@@ -58,8 +60,7 @@ pub fn uid(number: usize) -> String {
 pub fn set_up(profile: &Profile, rng: &mut Rng, last_value: &mut u64) -> Vec<Task> {
     let mut asks = Vec::new();
     let policy = if rng.percent(50) { PoolPolicy::Spread } else { PoolPolicy::Pack };
-    let pool = PoolSpec { name: name("home"), kind: PoolKind::Home, order: 0, price_micros: 0, policy, sleep_share: 100 };
-    asks.push(Ask::PutPool { spec: pool, expected: None });
+    asks.push(put_pool(policy, FULL_SHARE));
     asks.push(Ask::PutPolicy { spec: Box::new(self::policy(profile)), expected: None });
     let backup = (profile.focus == Some(Focus::Backups)).then(|| {
         let (every, keep) = (Millis(rng.between(2_000, 10_000)), Keep { hourly: 24, daily: 14, weekly: 0 });
@@ -82,6 +83,27 @@ pub fn set_up(profile: &Profile, rng: &mut Rng, last_value: &mut u64) -> Vec<Tas
         asks.push(Ask::PlaceTenant { spec: Box::new(tenant(&register_name(number), number, "small", *last_value)), wait: true });
     }
     asks.into_iter().map(Task::Request).collect()
+}
+
+/// The request that declares the pool `home`.
+#[must_use]
+pub fn put_pool(policy: PoolPolicy, sleep_share: u32) -> Ask {
+    Ask::PutPool {
+        spec: PoolSpec { name: name("home"), kind: PoolKind::Home, order: 0, price_micros: 0, policy, sleep_share },
+        expected: None,
+    }
+}
+
+/// Gives the pool of a set-up a share, and the class `small` spares.
+pub fn add_sleep(tasks: &mut [Task], rng: &mut Rng) {
+    let spares = Spares { count: rng.between(1, 3) as u32, per: if rng.percent(50) { Per::Pool } else { Per::Region } };
+    for task in tasks {
+        match task {
+            Task::Request(Ask::PutPool { spec, .. }) => spec.sleep_share = rng.between(20, 70) as u32,
+            Task::Request(Ask::PutClass { class }) if class.name.as_str() == "small" => class.spares = Some(spares),
+            _ => {}
+        }
+    }
 }
 
 fn put_store(name: Name) -> Ask {

@@ -103,6 +103,12 @@ pub struct FocusStats {
     pub aborted_restores: u64,
     /// Volumes with data that restores overwrote.
     pub overwritten_volumes: u64,
+    /// Spares that callers took.
+    pub taken_spares: u64,
+    /// Sleepers that were switched to another cluster.
+    pub moved_sleepers: u64,
+    /// Sleepers that got a version without waking.
+    pub updated_sleepers: u64,
 }
 
 impl FocusStats {
@@ -127,6 +133,9 @@ impl FocusStats {
             restored_elsewhere,
             aborted_restores,
             overwritten_volumes,
+            taken_spares,
+            moved_sleepers,
+            updated_sleepers,
         } = other;
         self.rolled_out += rolled_out;
         self.undone += undone;
@@ -146,5 +155,8 @@ impl FocusStats {
         self.restored_elsewhere += restored_elsewhere;
         self.aborted_restores += aborted_restores;
         self.overwritten_volumes += overwritten_volumes;
+        self.taken_spares += taken_spares;
+        self.moved_sleepers += moved_sleepers;
+        self.updated_sleepers += updated_sleepers;
     }
 }

@@ -6,10 +6,11 @@
 //! 1. [`rng`], [`profile`] (which faults a seed has), [`focus`] (runs with an operator),
 //!    [`planted`] (faults that the simulator must find);
 //! 2. models: [`network`], [`disk`], [`machine`], [`caller`], [`fleet`], [`mod@cluster`], [`shared_disks`], [`mover`] (copies of volumes),
-//!    [`backup`] (of tenants), [`agent`];
+//!    [`backup`] (of tenants), [`sleep`], [`agent`];
 //! 3. checks: [`history`] (replicas agree), [`state_checks`] (limits and fences), [`cluster_checks`] (actions in clusters),
 //!    [`move_checks`] (data of tenants that move), [`spill_checks`] and [`spending_checks`] (rented clusters), [`rollout_checks`],
-//!    [`plan_checks`] and [`upgrade_checks`] (on a [`transition`]), [`promises`] (to operators), [`backup_checks`], [`linearizable`];
+//!    [`plan_checks`] and [`upgrade_checks`] (on a [`transition`]), [`promises`] (to operators), [`backup_checks`],
+//!    [`sleep_checks`], [`linearizable`];
 //! 4. [`world`] (one run: its events, and the actors that handle them), [`verdict`] (its result), [`seeds`] (many runs).
 
 pub mod rng;
@@ -25,11 +26,13 @@ pub mod cluster;
 pub mod shared_disks;
 pub mod mover;
 pub mod backup;
+pub mod sleep;
 pub mod agent;
 pub mod history;
 pub mod state_checks;
 pub mod move_checks;
 pub mod backup_checks;
+pub mod sleep_checks;
 pub mod cluster_checks;
 pub mod spill_checks;
 pub mod spending_checks;

@@ -27,6 +27,8 @@ pub struct Profile {
     pub lost_cluster_percent: u64,
     /// Whether the fleet rents clusters.
     pub rents: bool,
+    /// Whether tenants sleep, the pool has a share, and a class has spares.
+    pub sleeps: bool,
     /// The number of clusters, from the first on, that reach a shared storage.
     pub sharing_clusters: usize,
     /// Percentage of final rounds in which a mover meets an error that will not pass. Earlier rounds meet such errors less often.
@@ -138,6 +140,7 @@ impl Profile {
             lost_cluster_percent: 40,
             round_pause_us: 0,
             rents: false,
+            sleeps: false,
             sharing_clusters: 0,
             lasting_error_percent: 0,
             clusters: rng.between(2, 4) as usize,

@@ -8,8 +8,8 @@ use roadstead_core::model::migration::{Control, Stage};
 use roadstead_core::model::plan::{LostData, PlanCommand};
 use roadstead_core::model::rollout::RolloutCommand;
 use roadstead_core::model::{
-    Batch, Cluster, ClusterId, Command, Desired, Envelope, EventKind, Incarnation, Name, ObservedPhase, ObservedTenant, Phase, Place,
-    Principal, Report, Requests, Resources, ShardId, Tenant, TenantEvent, Timestamp, place_in, places,
+    Batch, Bytes, Cluster, ClusterId, Command, Desired, Envelope, EventKind, Incarnation, Name, ObservedPhase, ObservedTenant, Phase,
+    Place, Principal, Report, Requests, Resources, ShardId, Tenant, TenantEvent, Timestamp, place_in, places,
 };
 use roadstead_core::state::State;
 
@@ -150,6 +150,7 @@ fn is_accepted_loss(state: &State, envelope: &Envelope, tenant: &Tenant) -> bool
     let covers =
         |lost: LostData| lost.is_given_up() || matches!(lost, LostData::Restore { .. }) && state.recovery_point(tenant.id).is_some();
     let is_accepted = run.approval.as_ref().is_some_and(|approval| covers(approval.lost_data) && is_person(&approval.by));
+    let is_accepted = is_accepted || tenant.spec.is_spare();
     is_accepted && stored.plan.purpose.is_failover() && stored.plan.subject().is_some_and(|subject| place_in(tenant, subject.id).is_some())
 }
 
@@ -175,7 +176,9 @@ fn may_take(envelope: &Envelope, before: &Tenant, is_its_cluster: impl Fn(&Name)
             by_a_person && *name == before.spec.name && matches!(control, Control::ConfirmStopped | Control::Revert)
         }
         Command::Expire { .. } => matches!(before.phase, Phase::Retained { until, .. } if until <= now),
+        Command::Spare(_) | Command::Incarnate { .. } => before.spec.is_spare(),
         Command::CreateTenant { .. }
+        | Command::Sleep(_)
         | Command::Rollout(_)
         | Command::BindTenant { .. }
         | Command::UpdatePendingReason { .. }
@@ -190,7 +193,6 @@ fn may_take(envelope: &Envelope, before: &Tenant, is_its_cluster: impl Fn(&Name)
         | Command::DeleteClass { .. }
         | Command::PutPolicy { .. }
         | Command::RaiseLevel { .. }
-        | Command::Incarnate { .. }
         | Command::WaiveFence { .. }
         | Command::PutToken { .. }
         | Command::ExchangeToken(_)
@@ -266,10 +268,16 @@ fn check_limits(index: u64, state: &State, applied: &Applied) -> Result<(), Stri
                 let bindings = places(after).into_iter().map(|place| place.binding);
                 shards.extend(bindings.filter(|at| Some(at.cluster) == cluster).map(|at| (at.cluster, at.shard)));
                 let is_placed = before.as_deref().is_none_or(|before| before.phase.binding().is_none()) || is_moving(after);
+                // A wake in the same entry may have used up room after the tenant was placed.
+                let may_wake = |was: &Tenant| was == &**after || was.spec.desired != after.spec.desired || was.phase.is_deleted();
+                if before.as_deref().is_some_and(may_wake) {
+                    changed.extend(places(after).iter().map(|place| place.binding.cluster).filter(|id| share_of(state, *id) < 100));
+                }
                 entered.extend(cluster);
                 placed.extend(cluster.filter(|_| is_placed));
             }
             Change::Cluster { before, after } => changed.extend(before.iter().chain(after).map(|cluster| cluster.id)),
+            Change::Pool { before: Some(pool), .. } if pool.spec.sleep_share < 100 => changed.extend(state.clusters().map(|it| it.id)),
             Change::Tenant { after: None, .. } | Change::Pool { .. } | Change::Class { .. } | Change::Policy { .. } => {}
         }
     }
@@ -288,6 +296,10 @@ fn check_limits(index: u64, state: &State, applied: &Applied) -> Result<(), Stri
         used.check(cluster, &shards).map_err(|what| format!("entry {index} exceeds a limit of cluster {}: {what}", cluster.spec.name))?;
     }
     Ok(())
+}
+
+fn share_of(state: &State, cluster: ClusterId) -> u64 {
+    state.cluster_by_id(cluster).and_then(|it| state.pool(it.spec.pool.as_str())).map_or(100, |pool| pool.spec.sleep_share.into())
 }
 
 /// Checks that each owner's quota counts every tenant once, also while the tenant is in two clusters.
@@ -322,7 +334,7 @@ struct Usage {
 
 impl Usage {
     fn count(state: &State, cluster: ClusterId) -> Result<Self, String> {
-        let mut used = Self::default();
+        let (mut used, mut sleepers, mut awake) = (Self::default(), Resources::default(), Resources::default());
         for tenant in state.tenants_with_objects_in(cluster) {
             let total = tenant.spec.requests.total;
             let (full, counted) = match tenant.phase {
@@ -333,12 +345,25 @@ impl Usage {
                 Phase::Retained { .. } | Phase::Purging { .. } => (false, Resources { storage: total.storage, ..Resources::default() }),
                 Phase::Pending { .. } => return Err(format!("tenant {} is pending, but is listed in a cluster", tenant.spec.name)),
             };
+            let is_running = tenant.spec.desired == Desired::Running;
+            let counted = if full && (!is_running || state.sleep_of(tenant.id).is_some()) {
+                let shared = Resources { storage: Bytes(0), ..counted };
+                sleepers = sleepers.saturating_add(shared);
+                if is_running && !state.is_asleep(tenant.id) {
+                    awake = awake.saturating_add(shared);
+                }
+                counted.saturating_sub(shared)
+            } else {
+                counted
+            };
             used.resources = used.resources.checked_add(counted).ok_or("the sum of a cluster's resources is out of range")?;
             if let (true, Some(Place { binding, .. })) = (full, place_in(&tenant, cluster)) {
                 used.tenants += 1;
                 *used.shards.entry(binding.shard).or_default() += 1;
             }
         }
+        let reserved = Resources::from_array(sleepers.to_array().map(|amount| amount * share_of(state, cluster) / 100));
+        used.resources = used.resources.saturating_add(awake).saturating_add(reserved.saturating_sub(awake));
         Ok(used)
     }
 

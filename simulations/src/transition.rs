@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use roadstead_core::apply::{Applied, Change, apply};
 use roadstead_core::model::rollout::RolloutCommand;
+use roadstead_core::model::sleep::SleepCommand;
 use roadstead_core::model::{Batch, Command, Envelope, Outcome, Tenant, TenantId};
 use roadstead_core::state::State;
 
@@ -71,7 +72,11 @@ impl Transition<'_> {
 fn is_routine(command: &Command) -> bool {
     matches!(
         command,
-        Command::Observe(_) | Command::ReportCopies(_) | Command::ReportGrowth(_) | Command::Rollout(RolloutCommand::Ready(_))
+        Command::Observe(_)
+            | Command::ReportCopies(_)
+            | Command::ReportGrowth(_)
+            | Command::Rollout(RolloutCommand::Ready(_))
+            | Command::Sleep(SleepCommand::Report { .. })
     )
 }
 

@@ -12,6 +12,7 @@ mod plans;
 mod rollouts;
 mod secrets;
 mod shared_storage;
+mod sleep;
 mod stops;
 
 use std::collections::BTreeSet;
@@ -196,6 +197,9 @@ fn write_log(level: FeatureLevel) -> Vec<(u64, Batch)> {
     fleet.must(Ask::DeleteCluster { name: name("c1"), forget: true });
     if level >= FeatureLevel::OWNERS {
         owners::compete_for_a_hostname(&mut fleet);
+    }
+    if level >= FeatureLevel::SLEEP {
+        sleep::sleep_and_take_spares(&mut fleet);
     }
     fleet.check();
     fleet.log

@@ -159,7 +159,9 @@ impl Run<'_> {
         match event {
             Event::Declare(index) => (self.scenario.declare)(index, &mut self.service)?,
             Event::Arrive(index) => {
-                let placed = self.service.ask(Ask::PlaceTenant { spec: Box::new(spec(index, &self.scenario.tenants[index])), wait: true });
+                let life = &self.scenario.tenants[index];
+                let spec = Box::new(TenantSpec { constraints: life.constraints.clone(), ..spec(index, life.class.clone()) });
+                let placed = self.service.ask(Ask::PlaceTenant { spec, wait: true });
                 match placed {
                     Err(rejection @ Rejection::NotFound { .. }) => {
                         return Err(Error::Refused(format!("{rejection} yet when its first tenant arrives: declare it earlier")));
@@ -225,12 +227,12 @@ impl Run<'_> {
 }
 
 /// The names in a history need not be valid names of tenants.
-fn name(index: usize) -> Name {
+pub(crate) fn name(index: usize) -> Name {
     Name::new(&format!("t{index}")).expect("a letter and digits are a name")
 }
 
-fn spec(index: usize, life: &Life) -> TenantSpec {
-    let (name, (class, version)) = (name(index), life.class.clone());
+pub(crate) fn spec(index: usize, (class, version): (Name, String)) -> TenantSpec {
+    let name = name(index);
     TenantSpec {
         owner: Owner::new(name.as_str()).expect("a name is an owner"),
         name,
@@ -248,7 +250,7 @@ fn spec(index: usize, life: &Life) -> TenantSpec {
         adoption: None,
         backup: None,
         deadline: None,
-        constraints: life.constraints.clone(),
+        constraints: Arc::default(),
         requests: Requests::default(),
     }
 }

@@ -23,7 +23,7 @@ pub(super) fn check(step: &Step<'_>, failed: &BTreeSet<String>) -> Result<(), St
 /// Whether a tenant runs in a cluster, can be woken there, or is on its way there.
 fn needs(tenant: &Tenant, cluster: ClusterId) -> bool {
     match tenant.phase {
-        Phase::Bound { binding, .. } => binding.cluster == cluster,
+        Phase::Bound { binding, .. } => binding.cluster == cluster && !tenant.spec.is_spare(),
         Phase::Moving(moving) if moving.deletion.is_some() => false,
         Phase::Moving(moving) => {
             moving.serving().cluster == cluster || (moving.target.cluster == cluster && moving.stage != Stage::RollBack)

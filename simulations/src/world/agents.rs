@@ -34,6 +34,8 @@ const SILENT_SOURCE_PERCENT: u64 = 35;
 const GROWTH_PERCENT: u64 = 4;
 /// Percentage of reports that are about the readiness of tenants, in runs about roll-outs.
 const READINESS_PERCENT: u64 = 40;
+/// Percentage of reports that are about sleep, in runs with sleepers.
+const SLEEP_PERCENT: u64 = 25;
 /// Percentage of reports that are about backups, if there is any news.
 const BACKUPS_PERCENT: u64 = 50;
 /// Percentage of reports that are about movers, if any mover has changed.
@@ -223,6 +225,9 @@ impl World {
             && let Some(ask) = agent.report_storage(cluster, caller.rng.percent(DRIVER_PERCENT))
         {
             return Some(Task::Request(ask));
+        }
+        if self.profile.sleeps && caller.rng.percent(SLEEP_PERCENT) {
+            return Some(Task::Request(agent.report_sleep(cluster, &mut caller.rng)));
         }
         if self.profile.focus.is_some_and(Focus::has_rollouts) && caller.rng.percent(READINESS_PERCENT) {
             return Some(Task::Request(agent.report_readiness(cluster, now)));

@@ -38,14 +38,16 @@ impl World {
         let is_client = matches!(self.callers[number].kind, Kind::Client);
         let moving = if is_client { self.moving_tenants() } else { Vec::new() };
         let supports_backups = self.newest_state().is_some_and(|state| state.level() >= FeatureLevel::BACKUPS);
+        let awaits_sleep = self.profile.sleeps && self.newest_state().is_none_or(|state| state.level() < FeatureLevel::SLEEP);
         let caller = &mut self.callers[number];
         if caller.job.is_some() || caller.serial != serial || (self.faults_ended && matches!(caller.kind, Kind::Client)) {
             return;
         }
         let mut register = None;
         let task = match &mut caller.kind {
-            // A new group refuses a backup store until its leader has raised the feature level.
-            Kind::Operator(tasks) if !supports_backups && matches!(tasks.front(), Some(Task::Request(Ask::Backup(_)))) => {
+            // A new group refuses a backup store, a share and spares until its leader has raised the feature level.
+            Kind::Operator(tasks) if matches!(tasks.front(), Some(Task::Request(ask)) if awaits_sleep || !supports_backups && matches!(ask, Ask::Backup(_))) =>
+            {
                 return self.schedule(RETRY_AFTER_US, Event::Caller(number, CallerEvent::NextTask { serial }));
             }
             Kind::Operator(tasks) => match tasks.pop_front() {

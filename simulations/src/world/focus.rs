@@ -16,6 +16,7 @@ use crate::plan_checks::{self, PlanChecks};
 use crate::rng::Rng;
 use crate::rollout_checks::{self, RolloutChecks};
 use crate::shared_disks::unsettled_disks;
+use crate::sleep_checks::SleepChecks;
 use crate::transition::Transition;
 
 /// Time between two decisions of the operator. The operator who uses all features decides twice as often.
@@ -35,6 +36,8 @@ pub(super) struct Focused {
     pub(super) orders: Vec<Ask>,
     pub(super) store: Store,
     plan_checks: PlanChecks,
+    /// `None` in runs without sleepers.
+    pub(super) sleep_checks: Option<SleepChecks>,
 }
 
 impl Focused {
@@ -47,12 +50,16 @@ impl Focused {
             orders: Vec::new(),
             store: Store::new(),
             plan_checks: PlanChecks::default(),
+            sleep_checks: None,
         }
     }
 
     /// Checks an entry that no replica had applied before.
     pub(super) fn check(&mut self, focus: Focus, entry: &Transition<'_>, stats: &mut FocusStats) -> Result<(), String> {
         backup_checks::count_restores(entry, stats);
+        if let Some(checks) = &mut self.sleep_checks {
+            entry.steps().try_for_each(|step| checks.check(&step, stats))?;
+        }
         if focus.has_rollouts() {
             self.rollout_checks.check(entry, stats)?;
         }

@@ -25,6 +25,7 @@ use crate::planted::PlantedFault;
 use crate::profile::Profile;
 use crate::promises::PromiseChecks;
 use crate::rng::Rng;
+use crate::sleep_checks::SleepChecks;
 use crate::state_checks::StateChecks;
 use crate::transition::Transitions;
 use crate::verdict::Stats;
@@ -45,6 +46,7 @@ impl World {
             planted.favour(&mut profile);
         } else if let Some(focus) = Focus::of_seed(seed) {
             focus.adjust(&mut profile);
+            profile.sleeps = seed % 10 == 6;
         }
         if profile.focus == Some(Focus::Everything) {
             profile.add_features(&mut rng);
@@ -79,7 +81,6 @@ impl World {
             first_agent: 0,
             spill: None,
             backup: None,
-            spares: None,
             restore_kinds: Stats::default(),
             faults_ended: false,
             long_clock_jumps: 0,
@@ -105,6 +106,10 @@ impl World {
         self.machines[0].disk.found_group(info, ORIGIN_MS);
         tasks.extend(fleet::set_up(&self.profile, &mut self.rng, &mut self.last_value));
         tasks.extend(self.set_up_focus());
+        if self.profile.sleeps {
+            fleet::add_sleep(&mut tasks, &mut self.rng);
+            self.focused.sleep_checks = Some(SleepChecks::default());
+        }
         let rng = self.rng.fork();
         self.callers.push(Caller::new("admin:sim", Kind::Operator(tasks.into()), rng));
         for number in 0..self.profile.clients {

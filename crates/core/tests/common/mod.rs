@@ -3,6 +3,7 @@
 
 mod agents;
 pub mod backups;
+pub mod sleep;
 
 use std::collections::BTreeMap;
 

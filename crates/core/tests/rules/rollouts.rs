@@ -3,6 +3,7 @@
 mod changes;
 mod evidence;
 mod failures;
+mod sleepers;
 mod undoing;
 mod with_backups;
 

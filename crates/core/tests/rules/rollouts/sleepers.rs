@@ -1,0 +1,133 @@
+//! Roll-outs to tenants that sleep, and to classes with spares.
+
+use super::*;
+use crate::common::sleep::put_spares;
+use roadstead_core::model::sleep::{Activity, Order};
+use roadstead_core::model::spare::Per;
+
+/// Of these tenants, only the first `awake` are awake.
+fn sleepy_fleet(tenants: usize, awake: usize) -> Fleet {
+    let mut fleet = fleet_of(tenants);
+    for number in 0..tenants {
+        fleet.report_sleep(&format!("t{number}"), if number < awake { Activity::Awake } else { Activity::Asleep });
+    }
+    fleet
+}
+
+/// The tenants that have the order to wake.
+fn woken(fleet: &Fleet) -> Vec<String> {
+    let all = fleet.state.tenants_after(None).map(|tenant| tenant.spec.name.to_string());
+    all.filter(|tenant| fleet.open_order(tenant) == Some(Order::Wake)).collect()
+}
+
+/// The agents wake these tenants and report them as ready. Returns their number.
+fn prove(fleet: &mut Fleet) -> usize {
+    let tenants = woken(fleet);
+    for tenant in &tenants {
+        fleet.report_sleep(tenant, Activity::Awake);
+        report_ready(fleet, tenant, "2");
+    }
+    pass(fleet, 1);
+    tenants.len()
+}
+
+#[test]
+fn only_canaries_are_woken_and_the_other_sleepers_get_the_version_last() {
+    let mut fleet = sleepy_fleet(20, 0);
+    start(&mut fleet, "2", cohorts("10%,50%,100%"));
+    assert_eq!((having(&fleet, "2").len(), prove(&mut fleet)), (2, 2));
+    assert_eq!((having(&fleet, "2").len(), prove(&mut fleet)), (3, 1), "the second cohort needs evidence too");
+    assert_eq!((state(&fleet), counts(&fleet).unverified, having(&fleet, "2").len()), (RolloutState::Done, 17, 20));
+    assert_eq!(woken(&fleet), [""; 0]);
+}
+
+#[test]
+fn awake_tenants_are_the_first_canaries() {
+    let mut fleet = sleepy_fleet(10, 1);
+    start(&mut fleet, "2", cohorts("10%,100%"));
+    assert_eq!(having(&fleet, "2"), ["t0"]);
+}
+
+#[test]
+fn a_large_first_cohort_wakes_twenty_sleepers() {
+    let mut fleet = sleepy_fleet(60, 0);
+    start(&mut fleet, "2", cohorts("50%,100%"));
+    assert_eq!((prove(&mut fleet), state(&fleet), counts(&fleet).ready), (20, RolloutState::Done, 20));
+}
+
+#[test]
+fn a_single_cohort_proves_the_version_before_it_reaches_sleepers() {
+    let mut fleet = sleepy_fleet(5, 0);
+    start(&mut fleet, "2", cohorts("100%"));
+    assert_eq!((having(&fleet, "2").len(), prove(&mut fleet), state(&fleet)), (1, 1, RolloutState::Done));
+}
+
+#[test]
+fn a_roll_out_that_stops_in_its_last_cohort_reaches_no_sleeper() {
+    let mut fleet = sleepy_fleet(10, 2);
+    start(&mut fleet, "2", RolloutOptions { max_failing: FailureLimit::Tenants(0), ..cohorts("10%,100%") });
+    prove(&mut fleet);
+    let second = woken(&fleet).remove(0);
+    block(&mut fleet, &second);
+    assert_eq!((state(&fleet), having(&fleet, "2")), (RolloutState::Stopped, vec!["t0".to_owned(), "t1".to_owned()]));
+}
+
+#[test]
+fn a_canary_that_has_not_woken_yet_is_still_awaited() {
+    let mut fleet = sleepy_fleet(2, 0);
+    start(&mut fleet, "2", cohorts("50%,100%"));
+    let canary = fleet.tenant(&woken(&fleet)[0]);
+    let binding = canary.phase.binding().expect("placed");
+    let cluster = fleet.state.cluster_by_id(binding.cluster).expect("declared").spec.name.clone();
+    let tenants = vec![ReadyTenant { id: canary.id, epoch: binding.epoch, version: "2".to_owned() }];
+    fleet.must(Ask::Rollout(RolloutAsk::Idle(Box::new(ReadyReport { uid: format!("uid-{cluster}"), cluster, tenants }))));
+    assert!(matches!(status(&fleet, canary.spec.name.as_str()), MemberStatus::Changing { .. }));
+}
+
+#[test]
+fn tenants_that_keep_waking_do_not_extend_a_soak_time() {
+    let mut fleet = sleepy_fleet(10, 1);
+    start(&mut fleet, "2", RolloutOptions { soak: Millis::from_secs(100), ..cohorts("100%") });
+    prove(&mut fleet);
+    for number in 1..4 {
+        fleet.report_sleep(&format!("t{number}"), Activity::Awake);
+        assert_eq!(having(&fleet, "2"), ["t0"]);
+        pass(&mut fleet, 30);
+    }
+    pass(&mut fleet, 10);
+    assert_eq!(prove(&mut fleet), 3);
+    assert_eq!((state(&fleet), counts(&fleet).unverified), (RolloutState::Done, 6));
+}
+
+#[test]
+fn an_undo_takes_the_version_back_without_waking() {
+    let mut fleet = sleepy_fleet(5, 1);
+    start(&mut fleet, "2", cohorts("100%"));
+    prove(&mut fleet);
+    undo(&mut fleet);
+    assert_eq!((having(&fleet, "1").len(), woken(&fleet)), (5, vec!["t0".to_owned()]));
+}
+
+#[test]
+fn spares_follow_a_roll_out_and_its_undo_and_are_no_members() {
+    let mut fleet = fleet_of(2);
+    let versions = |fleet: &mut Fleet| {
+        fleet.tend_spares();
+        let mut versions: Vec<_> = fleet.spares().into_iter().map(|spare| spare.spec.version).collect();
+        versions.sort();
+        versions
+    };
+    let roll_out = |fleet: &mut Fleet, version| {
+        start(fleet, version, cohorts("100%"));
+        all_ready(fleet, version);
+        assert_eq!((state(fleet), counts(fleet).total()), (RolloutState::Done, 2));
+    };
+    fleet.must(put_spares("4", 1, Per::Pool));
+    roll_out(&mut fleet, "4");
+    fleet.must(put_spares("5", 1, Per::Pool));
+    assert_eq!(versions(&mut fleet), ["4", "5"]);
+    roll_out(&mut fleet, "5");
+    assert_eq!(versions(&mut fleet), ["5"]);
+    undo(&mut fleet);
+    assert_eq!(versions(&mut fleet), ["4"]);
+}
