@@ -6,6 +6,7 @@ use roadstead_api::v1;
 use roadstead_class::{Schema, class_digest};
 use roadstead_core::model::limits::MAX_LABEL_LEN;
 use roadstead_core::model::{Bytes, ClassVersion, MAX_TEMPLATE_BYTES, MAX_VERSION_LEN, Millis, Name, Revision, VolumeSpec};
+use roadstead_core::state::State;
 
 use crate::check::{At, Check};
 use crate::errors::Unknown;
@@ -139,4 +140,12 @@ pub fn wire_without_template(class: &ClassVersion, tenants: u32) -> v1::Class {
         spares: class.spares.map(crate::spares::wire_spares),
         stocks: Vec::new(),
     }
+}
+
+/// The number of tenants that use a class version, without spares.
+#[must_use]
+pub fn tenants_in(state: &State, class: &ClassVersion) -> u32 {
+    let spares = class.spares.iter().flat_map(|_| state.spares());
+    let spares = spares.filter(|spare| spare.spec.class == class.name && spare.spec.version == class.version).count();
+    state.class_use(class.name.as_str(), &class.version).saturating_sub(u32::try_from(spares).unwrap_or(u32::MAX))
 }

@@ -109,7 +109,7 @@ fn wire_with_contact(state: &State, found: &Cluster, contacts: &LastContacts) ->
 
 fn wire_class(state: &State, name: &str, version: &str) -> Result<v1::Class, ApiError> {
     let found = state.class(name, version).ok_or_else(|| ApiError::not_found(Kind::Class, &format!("{name}@{version}")))?;
-    Ok(v1::Class { stocks: wire_stocks(&stocks(state), found), ..class::wire(found, state.class_use(name, version)) })
+    Ok(v1::Class { stocks: wire_stocks(&stocks(state), found), ..class::wire(found, class::tenants_in(state, found)) })
 }
 
 #[tonic::async_trait]
@@ -261,7 +261,7 @@ impl FleetService for Fleet {
         let state = self.context.read(request.into_inner().consistency).await?;
         let stocks = stocks(&state);
         let wire = |found: &Arc<roadstead_core::model::ClassVersion>| {
-            let tenants = state.class_use(found.name.as_str(), &found.version);
+            let tenants = class::tenants_in(&state, found);
             v1::Class { stocks: wire_stocks(&stocks, found), ..class::wire_without_template(found, tenants) }
         };
         let classes = state.classes().map(wire).collect();

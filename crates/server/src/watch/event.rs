@@ -228,7 +228,7 @@ fn convert_with_counts(change: &Change, state: &State) -> Option<watch_event::Ob
     match change {
         Change::Cluster { after: Some(cluster), .. } => Some(watch_event::Object::Cluster(cluster::wire(state, cluster))),
         Change::Class { after: Some(class), .. } => {
-            let tenants = state.class_use(class.name.as_str(), &class.version);
+            let tenants = class::tenants_in(state, class);
             Some(watch_event::Object::Class(class::wire_without_template(class, tenants)))
         }
         Change::Cluster { after: None, .. }

@@ -132,7 +132,7 @@ impl InitialState {
         }
         if kinds.classes {
             for class in state.classes() {
-                let tenants = state.class_use(class.name.as_str(), &class.version);
+                let tenants = class::tenants_in(state, class);
                 frames.add(&initial(watch_event::Object::Class(class::wire_without_template(class, tenants))));
             }
         }
