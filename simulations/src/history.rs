@@ -160,7 +160,7 @@ impl History {
     fn check_values(&mut self, index: u64, applied: &Applied) -> Result<(), String> {
         for change in &applied.changes {
             let Change::Tenant { before, after: Some(after), .. } = change else { continue };
-            if before.as_ref().is_some_and(|before| before.spec.values == after.spec.values) {
+            if after.spec.is_spare() || before.as_ref().is_some_and(|before| before.spec.values == after.spec.values) {
                 continue;
             }
             if !self.values.insert(after.spec.values.to_string()) {

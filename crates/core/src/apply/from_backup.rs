@@ -59,7 +59,7 @@ impl Applier<'_> {
     pub(super) fn begin_restore(&mut self, id: TenantId, point: Point, stage: RestoreStage) {
         self.add_event(id, EventKind::RestoreBegan(point.time));
         // A restored tenant starts, so that an operator sees whether its data works.
-        self.state.tenant_by_id(id).inspect(|tenant| self.state.put_sleep(tenant, None));
+        self.state.tenant_by_id(id).iter().for_each(|tenant| self.state.put_sleep(tenant, None));
         let restore =
             Restore { id: self.revision(), began: self.time(), point, wants_newest: false, stage, saved_in: None, error: String::new() };
         self.change_backups(id, |backups| backups.restore = Some(restore));

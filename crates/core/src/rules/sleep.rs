@@ -57,7 +57,6 @@ pub(crate) fn check_order(state: &State, name: &Name, order: Order) -> Result<Te
     Err(in_use(Kind::Tenant, name.as_str(), problem))
 }
 
-#[allow(clippy::needless_update, reason = "the remaining fields belong to the agent")]
 pub(super) fn intent(state: &State, tenant: &Tenant) -> SleepIntent {
     let order = state.sleep_of(tenant.id).and_then(|sleep| sleep.order);
     SleepIntent { after: tenant.spec.sleep_after, is_asleep: state.is_asleep(tenant.id), order, ..SleepIntent::default() }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::group::refusal_beside_moves;
-use super::rollout::has_failed;
+use super::rollout::{has_failed, has_trouble};
 use super::sleep::check_supported;
 use crate::ledger::{Ledger, Refusal, Residents};
 use crate::model::spare::{MAX_SPARES, Per, Stock};
@@ -37,7 +37,7 @@ pub(crate) fn check_not_spare(tenant: &Tenant) -> Result<(), Rejection> {
 /// The place of a spare that can be taken now.
 pub(crate) fn ready_place(state: &State, tenant: &Tenant) -> Option<Binding> {
     let Phase::Bound { binding, running: true } = tenant.phase else { return None };
-    (tenant.spec.is_spare() && state.trouble_of(tenant.id).is_none()).then_some(binding)
+    (tenant.spec.is_spare() && !has_trouble(state, tenant.id)).then_some(binding)
 }
 
 /// Whether a new tenant would be created exactly like a spare, except for what its class personalises.
@@ -76,12 +76,16 @@ impl Per {
 
 /// The number of spares with a class version, including those that are being purged.
 pub(crate) fn count_with(state: &State, class: &Name, version: &str) -> u32 {
-    state.spares().filter(|spare| (&spare.spec.class, &*spare.spec.version) == (class, version)).count() as u32
+    state.spares().filter(|spare| has_version(spare, class, version)).count() as u32
+}
+
+fn has_version(spare: &Tenant, class: &Name, version: &str) -> bool {
+    spare.spec.class == *class && spare.spec.version == version
 }
 
 /// The versions that want spares. Callers name a version, so each class has up to two: its newest version, and the version of most of its
 /// tenants. A finished roll-out makes them the same. A version that has failed is neither.
-fn stocked_versions(state: &State) -> Vec<&Arc<ClassVersion>> {
+fn stocked_versions<'a>(state: &'a State, spares: &[Tenant]) -> Vec<&'a Arc<ClassVersion>> {
     let mut by_class: BTreeMap<&Name, Vec<_>> = state.classes().filter(|it| it.spares.is_some()).map(|it| (&it.name, Vec::new())).collect();
     for class in state.classes() {
         let is_usable = || !state.is_retired(&class.name, &class.version) && !has_failed(state, &class.name, &class.version);
@@ -91,7 +95,7 @@ fn stocked_versions(state: &State) -> Vec<&Arc<ClassVersion>> {
     for versions in by_class.into_values() {
         let customers = |class: &ClassVersion| match state.class_use(class.name.as_str(), &class.version) {
             0 => 0,
-            tenants => tenants - count_with(state, &class.name, &class.version),
+            tenants => tenants as usize - spares.iter().filter(|spare| has_version(spare, &class.name, &class.version)).count(),
         };
         stocked.extend(versions.iter().max_by_key(|class| class.created));
         stocked.extend(versions.iter().max_by_key(|class| (customers(class), class.created)));
@@ -108,17 +112,17 @@ pub fn stocks(state: &State) -> Vec<Stock> {
 
 /// Like [`stocks`], with the spares that each stock counts. Spares in a silent or overfull cluster cannot be taken, so they are left out.
 pub(crate) fn stocks_with_spares(state: &State) -> Vec<(Stock, Vec<Tenant>)> {
-    let mut all = Vec::new();
-    for class in stocked_versions(state) {
+    let (mut all, spares) = (Vec::new(), Vec::from_iter(state.spares()));
+    for class in stocked_versions(state, &spares) {
         let Some(wanted) = class.spares else { continue };
         let clusters = state.clusters().filter(|cluster| may_have_spares(state, cluster));
         let mut scopes: BTreeMap<&str, Vec<Tenant>> = clusters.map(|cluster| (wanted.per.scope_of(cluster), Vec::new())).collect();
-        for spare in state.spares().filter(|spare| (&spare.spec.class, &spare.spec.version) == (&class.name, &class.version)) {
+        for spare in spares.iter().filter(|spare| has_version(spare, &class.name, &class.version)) {
             if let Phase::Bound { binding, .. } = spare.phase
                 && state.cluster_state(binding.cluster) == Some(ClusterState::Active)
                 && let Some(cluster) = state.cluster_by_id(binding.cluster).filter(|cluster| may_have_spares(state, cluster))
             {
-                scopes.entry(wanted.per.scope_of(cluster)).or_default().push(spare);
+                scopes.entry(wanted.per.scope_of(cluster)).or_default().push(spare.clone());
             }
         }
         all.extend(scopes.into_iter().map(|(scope, spares)| {

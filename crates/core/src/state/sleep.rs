@@ -148,7 +148,7 @@ impl State {
     /// Completes the sums of a snapshot, which has counted only the hibernated tenants so far.
     pub(super) fn count_sleep_records(&mut self) {
         for id in self.records.sleep.iter().map(|(id, _)| *id).collect::<Vec<_>>() {
-            self.tenant_by_id(id).inspect(|tenant| _ = self.count_sleeper(tenant, Tally::plus));
+            self.tenant_by_id(id).iter().for_each(|tenant| _ = self.count_sleeper(tenant, Tally::plus));
         }
         self.sleepers.0.clone().keys().for_each(|cluster| self.update_credit(*cluster));
     }

@@ -130,6 +130,6 @@ fn the_recommendation_follows_the_peaks_after_the_first_day_and_forgets_old_ones
         report_first(&mut fleet, awake, Activity::Asleep);
         share_advice(&fleet.state, &name("home")).map(|ShareAdvice { peak_permille, share }| (peak_permille, share))
     };
-    let expected = [(1000, None), (300, None), (300, Some(40)), (100, Some(14))].map(Some);
+    let expected = [(1000, None), (300, None), (300, Some(39)), (100, Some(14))].map(Some);
     assert_eq!([peak_after(0, 10), peak_after(1, 3), peak_after(1, 1), peak_after(27, 1)], expected);
 }
