@@ -1,4 +1,4 @@
-//! `simulate --trace`, which needs no server.
+//! `simulate --trace` and `simulate --density`, which need no server.
 
 use std::process::{Command, Output};
 
@@ -96,5 +96,19 @@ fn a_mistake_is_named_before_anything_is_replayed() {
         let output = simulate(&["--trace=signups.csv", argument]);
         let message = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.code() == Some(2) && message.contains(expected), "{argument}: {message}");
+    }
+}
+
+#[test]
+fn the_density_load_needs_no_documents_and_less_room_than_without_sleep() {
+    let run = |arguments: &[&str]| Command::new(env!("CARGO_BIN_EXE_roadstead")).arg("simulate").args(arguments).output().expect("starts");
+    let output = run(&["--density=200", "--awake=10,20", "--seed=2", "-o=json"]);
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let found: Value = serde_json::from_slice(&output.stdout).expect("JSON");
+    let number = |pointer| found.pointer(pointer).and_then(Value::as_u64).expect("a number");
+    assert!((20..100).contains(&number("/recommendedSleepShare")) && number("/wakes") > 0, "{found}");
+    assert!(number("/needed/pods") < number("/withoutSleep/pods"), "{found}");
+    for wrong in [&["--density", "--awake=20,10"][..], &["--density=0"], &["--density", "-f=fleet.yaml"], &["--awake=5,12"], &[]] {
+        assert_eq!(run(wrong).status.code(), Some(2), "{wrong:?}");
     }
 }

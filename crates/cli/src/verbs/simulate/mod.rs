@@ -1,7 +1,7 @@
 //! `simulate`: where new tenants would be placed, or with `--trace`, what a fleet would have done with a history of tenants.
 //!
 //! Modules for `--trace`, in reading order: `fleet` (the documents), `variants` (`--vary`), `tenants` (the rows of the trace), `report`
-//! (tables and JSON), `page` (HTML), `replay` (the flags).
+//! (tables and JSON), `page` (HTML), `replay` (the flags). `--density` has the module `density`.
 
 mod fleet;
 mod variants;
@@ -9,6 +9,7 @@ mod tenants;
 mod report;
 mod page;
 mod replay;
+mod density;
 
 use clap::Args;
 use roadstead_api::v1;
@@ -33,8 +34,12 @@ const MAX_NAME_LEN: usize = 63;
   roadstead simulate --trace in.csv -f fleet.yaml --html report.html
   roadstead simulate --trace in.csv -f fleet.yaml --vary waiting.percent=1,5
   roadstead simulate --trace in.csv -f fleet.yaml --then 2031-03-01=racks.yaml
+  # how much room do tenants need that sleep most of the time?
+  roadstead simulate --density
+  roadstead simulate --density 2000 --awake 10,25
 
---trace needs no server. examples/history has such files; see docs/guides/simulate.md.")]
+--trace and --density need no server. examples/history has files for --trace; see docs/guides/simulate.md.")]
+#[command(mut_arg("files", |files| files.required(false).required_unless_present("density")))]
 pub struct Simulate {
     #[command(flatten)]
     input: Input,
@@ -47,6 +52,8 @@ pub struct Simulate {
     #[command(flatten)]
     replay: replay::Replay,
     #[command(flatten)]
+    density: density::Density,
+    #[command(flatten)]
     connection: Connection,
 }
 
@@ -56,12 +63,15 @@ impl Simulate {
     /// # Errors
     /// A document is not valid, or the call fails.
     pub async fn run(self) -> Result<(), Failure> {
+        if let Some(tenants) = self.density.density {
+            return self.density.run(tenants, self.replay.seed, self.replay.report);
+        }
         let loaded = self.input.load()?;
         if let Some(trace) = &self.replay.trace {
             return self.replay.run(trace, loaded);
         }
         if !self.replay.report.format.is_for_people() {
-            return Err(Failure::usage("--output needs --trace"));
+            return Err(Failure::usage("--output needs --trace or --density"));
         }
         let client = self.connection.connect()?;
         let mut tenants = Vec::new();

@@ -22,7 +22,7 @@ use crate::whole_file::{self, USUAL_MODE, WholeFile};
 #[derive(Debug, Args)]
 pub(super) struct Replay {
     /// Replay this history on the fleet of the documents: CSV with name, created, and optionally deleted, class, region.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, group = "load", value_name = "FILE")]
     pub(super) trace: Option<PathBuf>,
     /// Class of the rows that name none. Not needed if the fleet has one class.
     #[arg(long, requires = "trace")]
@@ -36,9 +36,9 @@ pub(super) struct Replay {
     /// Apply further documents on a date, such as new clusters; repeatable.
     #[arg(long, requires = "trace", value_name = "DATE=FILE", value_parser = dated_file)]
     then: Vec<(Timestamp, PathBuf)>,
-    /// Chooses the random lead times of orders.
-    #[arg(long, requires = "trace", default_value_t = 1)]
-    seed: u64,
+    /// Chooses the random lead times of orders, or the wakes of --density.
+    #[arg(long, requires = "load", default_value_t = 1)]
+    pub(super) seed: u64,
     /// Also write a page with plots.
     #[arg(long, requires = "trace", value_name = "FILE")]
     html: Option<PathBuf>,
