@@ -25,6 +25,10 @@ retry() {
   done
 }
 
+has_spare() {
+  "$roadstead" get spares 2>&1 | grep -q '1 of 1 ready'
+}
+
 # Writes what a later version must return.
 expect() {
   mkdir -p "expected/$1"
@@ -34,7 +38,7 @@ expect() {
   "$roadstead" admin status -o json > "expected/$1/status.json"
 }
 
-# A `dev` folder: a running, a hibernated, a deleted and a moved tenant, each with a file in its volume.
+# A `dev` folder: a running, a hibernated, a deleted and a moved tenant, and one that took a spare, each with a file in its volume.
 "$roadstead" dev --data dev --replicas 1 --clusters 2 > dev.log 2>&1 &
 process=$!
 export ROADSTEAD_CONFIG="$work/dev/config.yaml"
@@ -43,12 +47,18 @@ for tenant in running hibernated deleted moved; do
   "$roadstead" place $tenant --owner acme --class shop-small@1.0.0 --wait
   echo "written by $tenant" > "$(echo dev/clusters/*/tenants/*"$tenant"*/volumes/data)/note"
 done
+"$roadstead" get class shop-small@1.0.0 -o yaml | sed 's/^  name: shop-small/  name: trial/; s|^spec:$|&\n  spares: 1\n  personalise: [Deployment/web]|' > trial.yaml
+"$roadstead" apply -f trial.yaml
+retry has_spare
+"$roadstead" place taken --owner acme --class trial@1.0.0 --wait
+echo "written by taken" > "$(echo dev/clusters/*/tenants/"$("$roadstead" get tenant taken -o yaml | sed -n 's/^  namespace: //p')"/volumes/data)/note"
 "$roadstead" hibernate hibernated --wait
 "$roadstead" get tenant hibernated -o yaml | sed 's/^spec:$/&\n  backup: {store: local, every: 24h, verify: 300d}/' | "$roadstead" apply -f -
 "$roadstead" backup hibernated --watch
 "$roadstead" backup verify hibernated
 "$roadstead" delete tenant deleted --wait
 retry "$roadstead" move moved --soak 30d --watch
+retry has_spare
 expect dev
 stop
 
@@ -67,7 +77,8 @@ for log in sled redb; do
     --issuer-cert pki/issuer-r1.crt --issuer-key pki/issuer-r1.key &
   process=$!
   retry "$roadstead" get policy
-  "$roadstead" apply -f dev/examples
+  "$roadstead" apply -f dev/examples -f trial.yaml
+  "$roadstead" get tenant acme -o yaml | sed 's/^spec:$/&\n  sleep: {after: 1h}/' | "$roadstead" apply -f -
   "$roadstead" hibernate acme
   "$roadstead" delete tenant rival
   "$roadstead" cordon own-fra-2
@@ -82,6 +93,7 @@ metadata: {name: rented}
 spec:
   kind: burst
   order: 90
+  sleepShare: 20
   cloud:
     prices: {currency: EUR, nodeHour: 0.77, clusterHour: 0.1}
     quota: {clusters: 2, nodes: 40}
