@@ -423,6 +423,7 @@ test("made-up sleepers and their savings are shown", async () => {
   const saved = { cpuMillicores: 80_000, memoryBytes: 160 * 2 ** 30 };
   const status = { sleep: { maySleep: 100, asleep: 95, idle: saved, saved }, peakAwakePermille: 125, recommendedSleepShare: 17 };
   await page.route("**/ListPools", (route) => route.fulfill({ json: { pools: [{ name: "home", spec: { sleepShare: 20 }, status }] } }));
+  await visit(page, "/capacity");
   await card("Sleep").getByRole("row", { name: "home 100 95 80 cores, 160 GiB 80 cores, 160 GiB 12.5% 20% 17%" }).waitFor();
   const sleeper = { name: "dozy", spec: { class: "store" }, status: { phase: "PHASE_RUNNING", sleep: { asleep: true } } };
   await page.route("**/ListTenants", (route) =>

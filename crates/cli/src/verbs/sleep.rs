@@ -76,7 +76,12 @@ impl Sleep {
             return Err(Failure::failed(format!("tenant/{name} cannot sleep: it is set to be stopped, and no request wakes it"))
                 .hint(format!("`roadstead wake {name}` starts it")));
         }
-        order(client, name, v1::SleepOrder::Sleep, self.dry_run).await?;
+        // An agent reports as a warning why a tenant with an idle time cannot sleep.
+        let trouble = tenant.status.filter(|status| status.sleep.is_none()).and_then(|status| status.trouble);
+        order(client, name, v1::SleepOrder::Sleep, self.dry_run).await.map_err(|failure| match trouble {
+            Some(trouble) => failure.hint(format!("the tenant's trouble may be the cause: {}", trouble.why)),
+            None => failure,
+        })?;
         self.output.text(&format!("tenant/{name} ordered to sleep{}\n", if self.dry_run { " (dry run)" } else { "" }));
         Ok(())
     }
