@@ -99,7 +99,7 @@ pub fn add_sleep(tasks: &mut [Task], rng: &mut Rng) {
     let spares = Spares { count: rng.between(1, 3) as u32, per: if rng.percent(50) { Per::Pool } else { Per::Region } };
     for task in tasks {
         match task {
-            Task::Request(Ask::PutPool { spec, .. }) => spec.sleep_share = rng.between(20, 70) as u32,
+            Task::Request(Ask::PutPool { spec, .. } | Ask::PutPricedPool { spec, .. }) => spec.sleep_share = rng.between(20, 70) as u32,
             Task::Request(Ask::PutClass { class }) if class.name.as_str() == "small" => class.spares = Some(spares),
             _ => {}
         }

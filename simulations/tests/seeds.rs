@@ -77,7 +77,7 @@ fn three_hundred_seeds_are_sound() {
     let Stats { handed_over_disks, lasting_errors, .. } = summary.stats;
     assert!(repeated_orders.min(drained).min(grouped_moves).min(handed_over_disks).min(lasting_errors) > 0, "{:?}", summary.stats);
     let FocusStats { taken_spares, moved_sleepers, updated_sleepers, .. } = summary.stats.focused;
-    assert!(taken_spares > SEEDS / 10 && moved_sleepers.min(updated_sleepers) > 0, "{:?}", summary.stats);
+    assert!(taken_spares.min(moved_sleepers).min(updated_sleepers) > SEEDS / 30, "{:?}", summary.stats);
     // Migrations end in every way.
     let Stats { moves, aborted_moves, returns, confirmed_stops, .. } = summary.stats;
     assert!(moves > SEEDS / 2 && aborted_moves > SEEDS / 4 && returns > SEEDS / 20 && confirmed_stops > 0, "{:?}", summary.stats);

@@ -53,7 +53,7 @@ impl World {
         state.tenants_of_cluster(lost.id).for_each(|tenant| self.cluster_checks.lost_with_cluster(number, tenant.id));
         let rng = &mut self.focused.rng;
         let Some((stored, run)) = state.plans().find(|(stored, run)| stored.plan.purpose.is_failover() && run.ended.is_none()) else {
-            if state.tenants_of_cluster(lost.id).next().is_none() && self.profile.focus == Some(Focus::Backups) {
+            if state.tenants_of_cluster(lost.id).all(|tenant| tenant.spec.is_spare()) && self.profile.focus == Some(Focus::Backups) {
                 return Some(Ask::DeleteCluster { name: lost.spec.name.clone(), forget: true });
             }
             let plan = make(state, &Order::new(Purpose::Failover { cluster: lost.spec.name.clone() }), rng.next_u64()).ok()?;

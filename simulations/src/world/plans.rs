@@ -4,6 +4,7 @@ use roadstead_core::decide::explain_moves;
 use roadstead_core::decide::planning::{Order, make};
 use roadstead_core::model::maintenance::{ClockLag, EVERY_DAY, WeeklyTime, WindowSpec};
 use roadstead_core::model::plan::{Limits, Plan, PlanControl, PlanPolicy, PlanRequest, Purpose, Rebalancer, RebalancerMode, RunState};
+use roadstead_core::model::sleep::FULL_SHARE;
 use roadstead_core::model::{Ask, EgressPrice, Millis, MovePolicy, MovesAtOnce, Name, PoolKind, PoolPolicy, PoolSpec, ShardId, Window};
 use roadstead_core::state::State;
 
@@ -37,7 +38,7 @@ impl World {
             order: 0,
             price_micros: 0,
             policy: PoolPolicy::Spread,
-            sleep_share: 100,
+            sleep_share: FULL_SHARE,
         };
         let mut asks = vec![
             Ask::Plan(PlanRequest::PutPolicy { spec, moves, plans: Box::new(plans), expected: None }),
