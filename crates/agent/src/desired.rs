@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use roadstead_class::{IgnoredRequests, Rendered, SleepSettings};
 use roadstead_core::model::intent::TenantIntent;
+use roadstead_core::model::sleep::Decided;
 use roadstead_gate::{Ignored, Sleep};
 
 /// Time limit for all steps of a class together, if the class sets no limit.
@@ -25,9 +26,10 @@ impl DesiredTenant {
         self.rendered.as_ref().ok()?.sleep.as_ref().filter(|_| self.intent.should_run())
     }
 
-    /// Whether a decision about the tenant's sleep still holds. A tenant that cannot be rendered stays as it is.
+    /// Whether a decision about the tenant's sleep still holds. A tenant that cannot be rendered stays as it is, and one that has lost
+    /// its idle time wakes like any other.
     pub(crate) fn keeps_sleep(&self) -> bool {
-        self.sleep().is_some() || self.rendered.is_err() && self.intent.should_run()
+        self.sleep().is_some() || self.intent.should_run() && (self.rendered.is_err() || self.intent.sleep.decided != Decided::Awake)
     }
 
     /// What a gate must know of the tenant's sleep. The target of a move gets the rules before the tenant arrives.

@@ -221,6 +221,8 @@ pub struct SharedPort {
     /// The port of the tenant's pods.
     pub number: u16,
     pub carries: Carries,
+    /// The port in the Service, and the one of the tenant's own gate.
+    pub(crate) numbers: (u64, u16),
     /// The peers of a network policy that may connect; `null` for all.
     pub clients: Value,
 }

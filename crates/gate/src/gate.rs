@@ -37,6 +37,7 @@ enum Way {
 
 #[derive(Debug)]
 struct State {
+    limits: Limits,
     way: Way,
     /// The number of [`Pause`]s.
     pauses: usize,
@@ -79,7 +80,6 @@ pub struct Surroundings {
 
 #[derive(Debug)]
 struct Shared {
-    limits: Limits,
     surroundings: Surroundings,
     uses: Arc<Uses>,
     state: Mutex<State>,
@@ -107,6 +107,7 @@ impl Gate {
     #[must_use]
     pub fn within(limits: Limits, surroundings: Surroundings) -> Self {
         let state = Mutex::new(State {
+            limits,
             way: Way::Hold,
             pauses: 0,
             held: Held::default(),
@@ -116,7 +117,7 @@ impl Gate {
             sleep: None,
         });
         let (entered, used_at_ms, uses) = Default::default();
-        Self(Arc::new(Shared { limits, surroundings, uses, state, changed: Notify::new(), entered, started: Instant::now(), used_at_ms }))
+        Self(Arc::new(Shared { surroundings, uses, state, changed: Notify::new(), entered, started: Instant::now(), used_at_ms }))
     }
 
     /// Passes requests to an application at `host:port`, and releases the held ones gradually. While the application accepts no connection,
@@ -148,6 +149,11 @@ impl Gate {
     /// Sets the rules of a tenant that may sleep. They change neither whether the gate holds, nor the requests that have arrived.
     pub fn set_sleep(&self, sleep: Option<Sleep>) {
         self.lock().sleep = sleep;
+    }
+
+    /// Sets how long later requests are held at most.
+    pub(crate) fn set_hold_time(&self, time: Duration) {
+        self.lock().limits.time = time;
     }
 
     pub(crate) fn may_sleep(&self) -> bool {
@@ -249,7 +255,7 @@ impl Gate {
         bytes: impl FnOnce() -> usize,
         deadline: &mut Option<Instant>,
     ) -> Result<Admission, OwnAnswer> {
-        let (ticket, _memory) = {
+        let (ticket, _memory, time) = {
             let mut state = self.lock();
             if let Some(admission) = state.admit(is_forwarded)? {
                 return Ok(admission);
@@ -257,10 +263,11 @@ impl Gate {
             let bytes = bytes();
             let memory = self.0.surroundings.memory.as_ref().map(|all| all.try_acquire_many(u32::try_from(bytes).unwrap_or(u32::MAX)));
             let memory = memory.transpose().map_err(|_| TOO_MANY)?;
-            (state.held.add(bytes, self.0.limits).ok_or(TOO_MANY)?, memory)
+            let limits = state.limits;
+            (state.held.add(bytes, limits).ok_or(TOO_MANY)?, memory, limits.time)
         };
         let place = Place { gate: self, ticket, is_forwarded };
-        let deadline = *deadline.get_or_insert_with(|| Instant::now() + self.0.limits.time);
+        let deadline = *deadline.get_or_insert_with(|| Instant::now() + time);
         tokio::time::timeout_at(deadline, place.until_released()).await.unwrap_or(Err(TOO_LONG))
     }
 

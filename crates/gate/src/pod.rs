@@ -219,7 +219,7 @@ impl Orders {
             loses_https: self.loses_https.load(Ordering::Relaxed),
             connections: ports.connections(),
             is_linked: ports.is_linked(),
-            is_used: self.gates().filter(|gate| gate.take_use()).count() > 0 || ports.connections() > 0,
+            is_used: self.gates().filter(|gate| gate.take_use()).count() + usize::from(ports.take_use()) > 0,
         }
     }
 

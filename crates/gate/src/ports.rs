@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::IpAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -38,6 +39,8 @@ struct Shared {
     connections: watch::Sender<()>,
     /// When a connection has last ended whose client had sent a byte.
     used_at: Mutex<Instant>,
+    /// Whether one has since [`OpenPorts::take_use`].
+    was_used: AtomicBool,
 }
 
 /// The open ports of a gate.
@@ -56,7 +59,7 @@ impl OpenPorts {
         let numbers = ports.iter().map(|(listener, _)| Ok(listener.local_addr()?.port())).collect::<io::Result<Vec<_>>>()?;
         let gates = numbers.iter().zip(&ports).map(|(port, (_, application))| (*port, (Gate::new(limits), application.clone()))).collect();
         let (rules, connections, mut tasks) = (watch::Sender::default(), watch::Sender::default(), JoinSet::new());
-        let shared = Arc::new(Shared { gates, rules, connections, used_at: Mutex::new(Instant::now()) });
+        let shared = Arc::new(Shared { gates, rules, connections, used_at: Mutex::new(Instant::now()), was_used: AtomicBool::new(false) });
         for (port, (listener, _)) in numbers.into_iter().zip(ports) {
             let shared = shared.clone();
             tasks.spawn(accept(listener, move |client| shared.clone().serve(port, client)));
@@ -128,6 +131,11 @@ impl OpenPorts {
 
     pub(crate) fn connections(&self) -> usize {
         self.shared.connections.receiver_count()
+    }
+
+    /// See [`crate::Status::is_used`].
+    pub(crate) fn take_use(&self) -> bool {
+        (self.connections() > 0) | self.shared.was_used.swap(false, Ordering::SeqCst)
     }
 
     pub(crate) fn is_linked(&self) -> bool {
@@ -202,6 +210,7 @@ impl Shared {
 
     async fn join(&self, client: End, backend: End) {
         if splice(client, backend).await {
+            self.was_used.store(true, Ordering::SeqCst);
             *self.used_at.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
         }
     }

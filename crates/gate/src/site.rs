@@ -54,10 +54,11 @@ impl ServedSite {
                 let sockets: Vec<SocketAddr> = addresses.iter().map(|address| SocketAddr::new(*address, *number)).collect();
                 let listener = TcpListener::bind(&sockets[..]).await.inspect_err(|error| warn!(%error, number, "a port cannot be opened"));
                 let Ok(listener) = listener else { continue };
-                let limits = Limits { bytes: PORT_BYTES, time: Duration::from_secs(site.hold_s), ..Limits::default() };
+                let limits = Limits { bytes: PORT_BYTES, ..Limits::default() };
                 self.ports.insert(*number, self.listen(listener, port.clone(), Gate::within(limits, surroundings.clone())));
             }
             let gate = &self.ports[number].gate;
+            gate.set_hold_time(Duration::from_secs(site.hold_s));
             gate.set_sleep(Some(site.sleep.clone()));
             if site.sleep.is_asleep { gate.hold() } else { gate.pass(&port.to) }
         }

@@ -51,6 +51,8 @@ pub(super) struct ReceivedIntent {
     is_first: bool,
     /// Whether the intent is a [kept copy](super::kept_intent), which names only some tenants.
     is_kept: bool,
+    /// The sleepers that the first intent after a restore of the placement service has dropped.
+    pub(super) forgotten: Vec<DesiredTenant>,
 }
 
 /// The contents of messages that do not form a complete intent yet.
@@ -209,7 +211,7 @@ impl ReceivedIntent {
         }
     }
 
-    /// Applies a decision about a tenant's sleep. It holds for later intents too, as long as the tenant may sleep.
+    /// Applies a decision about a tenant's sleep. It holds for later intents too, as long as the tenant should run.
     pub(super) fn decide(&mut self, id: TenantId, decided: Decided) {
         self.tenants.get_mut(&id).into_iter().for_each(|tenant| tenant.intent.decide(decided));
         if let Ok(index) = self.cluster.tenants.binary_search_by_key(&id, |tenant| tenant.id) {
@@ -226,6 +228,9 @@ impl ReceivedIntent {
         self.backups.retain(|id, _| !gone.contains(id) && !tenants.contains_key(id));
         self.backups.extend(backups.into_iter().filter_map(|(id, wire)| Some((id, (backup_agents::intent(&wire)?, wire.spec?)))));
         self.is_kept = false;
+        if generation.incarnation > self.generation().incarnation {
+            self.forgotten.extend(gone.iter().filter_map(|id| self.tenants.get(id)).filter(|tenant| tenant.intent.sleeps()).cloned());
+        }
         let mut changed = gone;
         changed.retain(|id| self.tenants.remove(id).is_some());
         // Each stream sends the classes again. A tenant has changed only if its rendered objects differ.
@@ -319,7 +324,7 @@ impl ReceivedIntent {
             intent.links = Default::default();
         }
         let mut tenant = DesiredTenant { intent, rendered };
-        if let Some(known) = self.tenants.get(&tenant.intent.id).filter(|_| tenant.keeps_sleep()) {
+        if let Some(known) = self.tenants.get(&tenant.intent.id) {
             tenant.intent.decide(known.intent.sleep.decided);
         }
         tenant

@@ -15,7 +15,7 @@
 //! - [`slots`] and [`workers`]: the tasks that carry out actions, and limits for their number;
 //! - [`move_check`] and [`movers`]: checks and copies of volumes for tenants that move to another cluster;
 //! - [`backups`]: backups and restores;
-//! - [`sleepers`]: idle tenants, and [`kept_intent`]: waking them without the placement service;
+//! - [`sleepers`]: idle tenants; [`kept_intent`] and [`forgotten`]: waking them without the placement service, and after its restore;
 //! - [`status`] and [`report`]: reports to the placement service;
 //! - [`questions`]: answers to `roadstead diff` and `roadstead move --dry-run`;
 //! - this module: the main loop.
@@ -37,6 +37,7 @@ mod movers;
 mod backups;
 mod sleepers;
 mod kept_intent;
+mod forgotten;
 mod status;
 mod report;
 mod questions;
@@ -52,6 +53,7 @@ use roadstead_core::model::migration::Stage;
 use roadstead_core::model::{Revision, TenantId};
 use roadstead_core::reconcile::Limits;
 use tokio::sync::mpsc;
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
@@ -143,6 +145,7 @@ pub struct Engine<I: Interpreter> {
     backups: Backups,
     sleepers: Sleepers,
     kept_intent: KeptIntent,
+    forgotten: JoinSet<()>,
     reporter: Reporter,
     questions: Questions,
     wake_up: WakeUp,
@@ -186,6 +189,7 @@ impl<I: Interpreter> Engine<I> {
             backups: Backups::new(),
             sleepers: Sleepers::default(),
             kept_intent: KeptIntent::new(),
+            forgotten: JoinSet::new(),
             reporter: Reporter::new(),
             questions: Questions::default(),
             wake_up: WakeUp::default(),
@@ -271,6 +275,9 @@ impl<I: Interpreter> Engine<I> {
             self.reporter.repeat();
         }
         self.superseded.follow(&self.intent);
+        if !self.intent.forgotten.is_empty() {
+            self.forgotten.spawn(forgotten::wake(self.interpreter.clone(), std::mem::take(&mut self.intent.forgotten)));
+        }
         self.follow_intent(changed);
     }
 

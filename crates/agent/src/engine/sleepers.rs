@@ -6,7 +6,7 @@ use std::sync::Arc;
 use roadstead_class::Rendered;
 use roadstead_core::model::migration::GateState;
 use roadstead_core::model::sleep::{Activity, Decided, SeenSleep};
-use roadstead_core::model::{Revision, TenantId, Timestamp};
+use roadstead_core::model::{Millis, Revision, TenantId, Timestamp};
 use roadstead_core::reconcile::sleep::{AFTER_RUN, Sleeper, UseSeen, wake_in_turn};
 use roadstead_core::reconcile::{Condition, TenantSeen};
 use tracing::debug;
@@ -46,7 +46,7 @@ impl Sleepers {
     ) -> Vec<(TenantId, Decided)> {
         self.0.retain(|id, _| tenants.get(id).is_some_and(DesiredTenant::keeps_sleep));
         for (id, tenant) in tenants {
-            let Some((settings, rendered)) = tenant.sleep().zip(tenant.rendered.as_ref().ok()) else { continue };
+            let Some(rendered) = tenant.rendered.as_ref().ok().filter(|_| tenant.keeps_sleep()) else { continue };
             let Facts { seen, condition, is_backed_up } = facts_of(*id);
             if let Some(seen) = seen.filter(|_| !self.0.contains_key(id)) {
                 self.0.insert(*id, Known { sleeper: Sleeper::new(&tenant.intent, seen, now), next_run: None, obstacle: None });
@@ -58,9 +58,11 @@ impl Sleepers {
                 .take_if(|(of, run)| !Arc::ptr_eq(of, rendered) || run.as_ref().is_ok_and(|run| run.is_some_and(|run| run < recently)));
             let (_, run) = known.next_run.get_or_insert_with(|| (rendered.clone(), next_run(rendered, recently)));
             let (is_used, gate) = interpreter.take_use(tenant);
+            let (after, gate) =
+                tenant.sleep().map_or((Millis(0), GateState::Failed("it has no idle time".to_owned())), |it| (it.after, gate));
             let gate = run.as_ref().map_or_else(|why| GateState::Failed(why.clone()), |_| gate);
             known.obstacle = if let GateState::Failed(why) = &gate { Some(why.clone()) } else { None };
-            let uses = UseSeen { after: settings.after, is_used, gate, is_backed_up, next_run: run.clone().unwrap_or_default() };
+            let uses = UseSeen { after, is_used, gate, is_backed_up, next_run: run.clone().unwrap_or_default() };
             known.sleeper.follow(&tenant.intent, &uses, seen.zip(condition), now);
         }
         wake_in_turn(self.0.values_mut().map(|known| &mut known.sleeper), now);

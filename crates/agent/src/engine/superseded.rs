@@ -53,7 +53,9 @@ async fn stop(interpreter: &impl Interpreter, tenant: &DesiredTenant, turns: &Se
     loop {
         let turn = turns.acquire().await;
         let found = interpreter.observe_orphan(tenant.intent.id);
-        let Some(seen) = found.filter(|seen| !seen.stopped && seen.namespace == NamespaceSeen::Ours(tenant.intent.epoch)) else {
+        let Some(seen) =
+            found.filter(|seen| (!seen.stopped || seen.may_sleep) && seen.namespace == NamespaceSeen::Ours(tenant.intent.epoch))
+        else {
             return Ok(());
         };
         // A stop finds only objects of watched kinds, and no other tenant may have an operator's kind.

@@ -213,6 +213,13 @@ impl Interpreter for KubeInterpreter {
             work.report_foreign_work();
             work.report_late_steps();
         }
+        if *action == Action::Unroute && !work.shared_services().is_empty() {
+            // An orphan has no task that would do this.
+            self.shared.fence.allows(action).await?;
+            for service in work.shared_services() {
+                work.lead_to_tenant(&service).await?;
+            }
+        }
         // Return early if the action has no work, which saves reading the fence. Do not skip only the fence check: work may appear in the
         // meantime, and would then run unchecked.
         if !work.has_work(action) {

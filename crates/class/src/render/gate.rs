@@ -9,15 +9,13 @@ use serde_json::{Value, json};
 
 use super::error::RenderError;
 use super::forwarder::{egress_to, egress_to_entries, usable};
-use super::gated::{GATE, GATE_ORIGIN, Port, Taken, Use};
+use super::gated::{GATE, GATE_LABEL, GATE_ORIGIN, Port, Taken, Use};
 use super::renderer::{RenderedObject, Renderer};
 use crate::cidr::Cidr;
 use crate::fields::{items_mut, list};
 use crate::rendered::{GatePlan, GatedPort, GatedService, Manifest, Rendered};
 use crate::site::TrafficEntry;
 
-/// The label that selects the gate's pod. Its value is `true`.
-pub const GATE_LABEL: &str = "roadstead.dev/gate";
 /// The folder in which the gate finds its order, and the name of the file. An order for open ports has keys, so it comes from a Secret.
 pub const GATE_ORDER: (&str, &str) = ("/order", "order.json");
 /// How long a gate that has left the path may finish its downloads, in seconds.
@@ -39,11 +37,13 @@ impl Rendered {
     }
 }
 
-/// Reverts [`Rendered::lead_to_gate`] with the Service's origin, whose ports are named after those of the gate.
+/// Reverts [`Rendered::lead_to_gate`] or [`Rendered::lead_to_shared_gate`] with the Service's origin, whose ports are named after those of the gate.
 pub fn lead_to_origin(service: &mut Value, origin: &Value) {
     service["spec"]["selector"] = origin["spec"]["selector"].clone();
     for port in items_mut(service, "/spec/ports") {
-        if let Some(own) = list(&origin["spec"], "ports").find(|it| it["name"] == format!("port-{}", port["targetPort"])) {
+        if let Some(own) = list(&origin["spec"], "ports")
+            .find(|it| it["name"] == format!("port-{}", port["targetPort"]) || it["name"] == port["targetPort"])
+        {
             port["targetPort"] = own["targetPort"].clone();
         }
     }

@@ -12,6 +12,8 @@ use crate::services::{self, is_unset};
 
 /// Name of the gate's Deployment, NetworkPolicy, ConfigMap and Secret.
 pub const GATE: &str = "roadstead-gate";
+/// The label that selects the gate's pod. Its value is `true`.
+pub const GATE_LABEL: &str = "roadstead.dev/gate";
 /// Name of the Service through which the gate reaches the pods of the exposed Service.
 pub const GATE_ORIGIN: &str = "roadstead-origin";
 /// The port on the pod's loopback at which the gate takes orders.

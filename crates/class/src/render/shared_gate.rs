@@ -1,13 +1,13 @@
 //! What a tenant that may sleep needs of the gate that all sleepers of a cluster share. That gate runs in a namespace of its own, and reaches
 //! the tenant's pods through the same origins as the tenant's own gate.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use super::gated::{Port, Taken, Use};
+use super::gated::{GATE_LABEL, Port, Taken, Use};
 use super::peers::namespace;
 use super::renderer::{RenderedObject, Renderer};
-use crate::fields::list;
-use crate::rendered::{Carries, GatedService, SharedPort};
+use crate::fields::{items_mut, list};
+use crate::rendered::{Carries, GatedService, Rendered, SharedPort};
 
 /// The namespace of the shared gate.
 pub const GATE_NAMESPACE: &str = "roadstead-gates";
@@ -19,6 +19,24 @@ pub const SHARED_GATE_READY_PORT: u16 = 7442;
 pub const SHARED_GATE_FOLDER: &str = "/sites";
 /// Name of the network policy that a tenant has while it uses the shared gate.
 pub const SHARED_GATE_POLICY: &str = "roadstead-shared-gate";
+
+impl Rendered {
+    /// Changes the body of a Service so that it has only the agent's endpoints.
+    pub fn lead_to_shared_gate(&self, service: &mut Value) {
+        self.lead_to_gate(service);
+        service["spec"]["selector"][GATE_LABEL] = json!(SHARED_GATE);
+        let plan = self.gate.iter().flatten().next();
+        let id = plan.and_then(|plan| plan.services.iter().find(|it| service["metadata"]["name"] == it.id.name)).map(|it| &it.id);
+        let ports = plan.iter().flat_map(|plan| plan.shared.iter().flatten()).filter(|port| id.is_some_and(|id| id.name == port.service));
+        // With several ports in a slice, ingress-nginx also connects to a `targetPort` that is a number.
+        if ports.clone().count() > 1 && id.is_some_and(|id| !self.cedes(id, "ports")) {
+            for (of_service, of_gate) in ports.map(|port| port.numbers) {
+                let own = items_mut(service, "/spec/ports").filter(|port| port["port"] == of_service);
+                own.for_each(|port| port["targetPort"] = json!(format!("port-{of_gate}")));
+            }
+        }
+    }
+}
 
 impl Renderer<'_> {
     /// See [`crate::GatePlan::shared`]. `ingress` has the rules of the network policy of the tenant's own gate.
@@ -67,6 +85,7 @@ impl Renderer<'_> {
             app_protocol: written.and_then(|it| it["appProtocol"].as_str()).map(str::to_owned),
             to: format!("{}.{}.svc:{}", taken.origin, self.namespace, port.number),
             number: port.number,
+            numbers: (port.of_service, port.of_gate),
             carries: match port.used {
                 Use::Exposed | Use::Routed => Carries::Requests,
                 Use::Open => Carries::Connections,

@@ -166,7 +166,7 @@ fn policy_of_kinds(privileged: bool, moves: bool) -> Value {
                 "request.resource.resource != 'endpointslices' || \
                  (request.name.matches('-roadstead-ipv[46]$') && (request.operation == 'DELETE' || \
                  (object.ports.all(p, p.port >= {} && p.port < {}) && \
-                 (!has(object.endpoints) || object.endpoints == null || object.endpoints.all(e, has(e.targetRef) && e.targetRef.__namespace__ == '{GATE_NAMESPACE}')))))",
+                 (!has(object.endpoints) || object.endpoints == null || object.endpoints.all(e, has(e.targetRef) && e.targetRef.namespace == '{GATE_NAMESPACE}')))))",
                 SHARED_PORTS.start, SHARED_PORTS.end
             ),
             "The agent writes only the EndpointSlices that lead to the shared gate: create other slices with another account.",

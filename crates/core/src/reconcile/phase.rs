@@ -52,7 +52,7 @@ fn phase_for_role(wanted: &TenantIntent, seen: &TenantSeen, condition: &Conditio
 #[must_use]
 pub fn presence(seen: &TenantSeen) -> ObservedPhase {
     match stopped_phase(seen) {
-        ObservedPhase::Stopped if !seen.stopped => ObservedPhase::Running,
+        ObservedPhase::Stopped if !seen.stopped || seen.may_sleep => ObservedPhase::Running,
         phase => phase,
     }
 }

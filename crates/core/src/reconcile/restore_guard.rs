@@ -3,7 +3,7 @@
 //! Until every cluster has reported, the tenant may run elsewhere, so it is not started. And if the tenant got another class version after
 //! the backup, that version may have converted its data, so the version of the backup is not applied.
 
-use super::{Condition, Part, PartSeen, TenantSeen};
+use super::{Condition, NamespaceSeen, Part, PartSeen, TenantSeen};
 use crate::model::Role;
 use crate::model::intent::TenantIntent;
 
@@ -30,5 +30,7 @@ pub(super) fn held(wanted: &TenantIntent, seen: &TenantSeen) -> Option<Condition
     // Changed workloads may start pods, even if the tenant does not count as stopped.
     let would_start = seen.stopped || matches!(seen.parts.get(&Part::Workloads), None | Some(PartSeen::Missing | PartSeen::Differs));
     let why = "a backup was restored: its workloads are started or changed when all clusters have reported";
-    (wanted.restore.awaits_reports && would_start).then(|| Condition::Progressing(why.to_owned()))
+    // A sleeper was serving until now, like a tenant that runs. After a move or a restore, its namespace would show that.
+    let is_serving = wanted.wakes() && seen.namespace == NamespaceSeen::Ours(wanted.epoch) && !seen.receiving;
+    (wanted.restore.awaits_reports && would_start && !is_serving).then(|| Condition::Progressing(why.to_owned()))
 }

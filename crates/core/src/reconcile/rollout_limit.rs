@@ -52,7 +52,9 @@ impl RolloutLimit {
             return;
         }
         let others = || self.changing.values().filter(|(class, _)| *class == wanted.class).count();
-        if !self.changing.contains_key(&wanted.id) && !self.unready.contains(&wanted.id) && others() >= limits.max_changing {
+        // A customer waits for the spare that was just taken.
+        let is_urgent = self.unready.contains(&wanted.id) || wanted.spare.is_some() && seen.namespace != NamespaceSeen::Ours(wanted.epoch);
+        if !self.changing.contains_key(&wanted.id) && !is_urgent && others() >= limits.max_changing {
             step.actions.clear();
             if let Condition::Progressing(why) = &mut step.condition {
                 *why = "its change waits until other changed tenants of its class in this cluster are ready".to_owned();

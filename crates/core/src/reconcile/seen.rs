@@ -89,6 +89,8 @@ pub struct TenantSeen {
     /// Whether the tenant has stopped completely and cannot write any more: no controller has replicas, no pod exists (not even a
     /// terminating one), and no volume is attached. False if unknown.
     pub stopped: bool,
+    /// Whether the tenant may sleep, and was last told to run. Unlike the intent, this is also known of an orphan.
+    pub may_sleep: bool,
     /// Whether a Job has a pod that has not ended.
     pub has_running_job: bool,
     /// Whether the tenant's routes lead to a gate. A gate that only forwards ends after [`TenantIntent::quiet_time`].

@@ -150,7 +150,8 @@ impl Sleeper {
             }
             SleepStage::Asleep { is_stopped, turn } => {
                 *is_stopped |= known.is_some_and(|(seen, _)| seen.stopped);
-                let is_dark = self.without_gate.is_some_and(|since| now.since(since) >= WAKES_WITHOUT_GATE);
+                let is_dark = matches!(uses.gate, GateState::Failed(_))
+                    || self.without_gate.is_some_and(|since| now.since(since) >= WAKES_WITHOUT_GATE);
                 let planned = (is_called || has_work || is_dark).then_some(Turn::Planned(now));
                 *turn = turn.iter().copied().chain(uses.is_used.then_some(Turn::Requested(now))).chain(planned).min();
                 !is_called && (*is_stopped || turn.is_some())
@@ -190,7 +191,7 @@ fn may_stop(wanted: &TenantIntent, seen: &TenantSeen) -> bool {
     let is_settled =
         wanted.copy.as_ref().is_none_or(|copy| copy.side == Side::Target && matches!(copy.stage, Stage::Soak | Stage::Cleanup));
     let is_risky = seen.is_version_unproven || seen.stop_obstacle.is_some() || volume_being_deleted(wanted, seen).is_some();
-    // After a restore of the placement service, no tenant starts until all clusters have reported.
+    // After a restore of the placement service, the intent may be out of date.
     is_settled && !is_risky && !wanted.restore.awaits_reports
 }
 

@@ -170,7 +170,11 @@ impl ReportBuilder {
             return None;
         }
         (self.secrets, self.backups) = (status.secrets.cloned(), status.backups.clone());
-        let running = status.orphans.iter().filter(|(_, seen)| !seen.stopped).filter_map(|(id, seen)| TenantReport::orphan(*id, seen));
+        let running = status
+            .orphans
+            .iter()
+            .filter(|(_, seen)| !seen.stopped || seen.may_sleep)
+            .filter_map(|(id, seen)| TenantReport::orphan(*id, seen));
         let report = v1::ObserveRequest {
             uid: status.uid.to_owned(),
             notices: notices.clone(),

@@ -262,6 +262,9 @@ fn trouble(status: &TenantStatus<'_>, cluster: &str, accepted: Option<&Trouble>,
         }
         Condition::Blocked(why) => Some((TroubleKind::Blocked, why.clone())),
     };
+    // A warning would otherwise end and begin with each sleep.
+    let warning = accepted.filter(|(kind, _)| *kind == TroubleKind::Warning && status.intent.sleep.decided != Decided::Awake);
+    let trouble = trouble.or_else(|| warning.cloned());
     if !matches!(status.condition, Condition::Progressing(_) | Condition::Late(_)) {
         waits.waiting.remove(&id);
     }

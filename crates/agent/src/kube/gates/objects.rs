@@ -10,9 +10,7 @@ use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
 use kube::api::ListParams;
-use roadstead_class::{
-    FORWARDER, GATE, GATE_LABEL, GATE_ORDER, GATE_ORIGIN, GatePlan, Manifest, ObjectId, SHARED_GATE, TENANT_LABEL, scales,
-};
+use roadstead_class::{FORWARDER, GATE, GATE_LABEL, GATE_ORDER, GATE_ORIGIN, GatePlan, Manifest, ObjectId, Rendered, TENANT_LABEL, scales};
 use roadstead_core::model::Role;
 use roadstead_core::model::migration::{Side, Stage};
 use roadstead_core::reconcile::{NamespaceSeen, Part};
@@ -33,7 +31,7 @@ use crate::kube::observe::switching::selects;
 use crate::kube::observe::{gated, operators};
 use crate::kube::record::{core_object, renders_secret};
 use crate::kube::requests::call;
-use crate::kube::store::{ClusterState, Served};
+use crate::kube::store::{ClusterState, NamespaceState, Served};
 
 /// How long the deletion of a namespace waits for its gate, which gives open connections ten seconds.
 const END_WITHIN: Duration = Duration::from_secs(15);
@@ -43,6 +41,17 @@ const RULES: &str = "rules";
 
 fn digest(rules: &PortRules) -> String {
     blake3::hash(json!(rules).to_string().as_bytes()).to_hex().to_string()
+}
+
+/// The body of a rendered Service without a gate.
+fn own_service(cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered, id: &ObjectId) -> Option<Value> {
+    let manifest = rendered.part(Part::Workloads).find(|manifest| manifest.id == *id)?;
+    let mut body = body_to_apply(cluster, ns, rendered, manifest);
+    body["spec"]["selector"] = manifest.body["spec"]["selector"].clone();
+    if !rendered.cedes(id, "ports") {
+        body["spec"]["ports"] = manifest.body["spec"]["ports"].clone();
+    }
+    Some(body)
 }
 
 /// How far the start of a tenant has got.
@@ -165,7 +174,7 @@ impl TenantWork<'_> {
         plan.is_some_and(|plan| self.live(&forwarder).is_some() && !is_rendered() && !self.gated_services().contains(&plan.services[0].id))
     }
 
-    pub(super) fn shared_services(&self) -> Vec<ObjectId> {
+    pub(crate) fn shared_services(&self) -> Vec<ObjectId> {
         self.read_namespace(|cluster, ns| Some(gated::services(cluster, ns, |live| live.leads_to_shared_gate))).unwrap_or_default()
     }
 
@@ -188,7 +197,7 @@ impl TenantWork<'_> {
         let is_current = self.read_namespace(|cluster, ns| {
             let (rendered, live) = (self.rendered().ok()?, cluster.object(ns, id)?);
             let manifest = rendered.part(Part::Workloads).find(|manifest| manifest.id == *id)?;
-            let has_target = gated::target(&live.managed.to_value()) == gated::target(&manifest.body);
+            let has_target = gated::target(&gated::ungated(cluster, ns, id)?) == gated::target(&manifest.body);
             Some(has_target || check_object(cluster, ns, manifest, rendered, live).is_ok())
         });
         is_current == Some(true)
@@ -196,38 +205,29 @@ impl TenantWork<'_> {
 
     /// Leads a Service to the tenant's own gate. In the target of a move, this creates the Service.
     pub(super) async fn lead_to_gate(&self, id: &ObjectId) -> Result<(), Failed> {
-        self.writer.apply(id, &self.namespace, &self.gated_body(id)?, MANAGER).await.map(drop)
+        self.lead(id, Rendered::lead_to_gate).await
     }
 
     /// Leaves a Service with the endpoints of the agent's slices.
     pub(super) async fn lead_to_shared_gate(&self, id: &ObjectId) -> Result<(), Failed> {
-        let mut body = self.gated_body(id)?;
-        body["spec"]["selector"][GATE_LABEL] = json!(SHARED_GATE);
+        self.lead(id, Rendered::lead_to_shared_gate).await
+    }
+
+    async fn lead(&self, id: &ObjectId, to_gate: fn(&Rendered, &mut Value)) -> Result<(), Failed> {
+        let rendered = self.rendered()?;
+        // An update decides itself when a Service gets other pods or ports.
+        let may_change = self.desired.intent.role != Role::Run || self.is_service_current(id);
+        let body = self.read_namespace(|cluster, ns| own_service(cluster, ns, rendered, id).filter(|_| may_change));
+        let mut body = body.ok_or_else(|| errors::retry(format!("{id} is being changed")))?;
+        to_gate(rendered, &mut body);
         self.writer.apply(id, &self.namespace, &body, MANAGER).await.map(drop)
     }
 
-    fn gated_body(&self, id: &ObjectId) -> Result<Value, Failed> {
-        let rendered = self.rendered()?;
-        // An update decides itself when a Service gets other pods or ports.
-        let manifest = rendered.part(Part::Workloads).find(|it| it.id == *id);
-        let manifest = manifest.filter(|_| self.desired.intent.role != Role::Run || self.is_service_current(id));
-        let body = self.read_namespace(|cluster, ns| Some(body_to_apply(cluster, ns, rendered, manifest?)));
-        let mut body = body.ok_or_else(|| errors::retry(format!("{id} is being changed")))?;
-        rendered.lead_to_gate(&mut body);
-        Ok(body)
-    }
-
     /// Leads a Service to the pods again that the gate has served.
-    pub(super) async fn lead_to_tenant(&self, id: &ObjectId) -> Result<(), Failed> {
+    pub(crate) async fn lead_to_tenant(&self, id: &ObjectId) -> Result<(), Failed> {
         let rendered = self.read_namespace(|cluster, ns| {
             let rendered = self.rendered().ok().filter(|rendered| !gated::is_gate_outdated(cluster, ns, rendered))?;
-            let manifest = rendered.part(Part::Workloads).find(|manifest| manifest.id == *id)?;
-            let mut body = body_to_apply(cluster, ns, rendered, manifest);
-            body["spec"]["selector"] = manifest.body["spec"]["selector"].clone();
-            if !rendered.cedes(id, "ports") {
-                body["spec"]["ports"] = manifest.body["spec"]["ports"].clone();
-            }
-            Some(body)
+            own_service(cluster, ns, rendered, id)
         });
         if let Some(body) = rendered {
             return self.writer.apply(id, &self.namespace, &body, MANAGER).await.map(drop);

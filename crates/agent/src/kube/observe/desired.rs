@@ -4,7 +4,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use roadstead_class::{FORWARDER, FORWARDER_REQUEST, GATE, GATE_LABEL, Manifest, Rendered, SHARED_GATE};
+use roadstead_class::{FORWARDER, FORWARDER_REQUEST, GATE, Manifest, Rendered};
 use roadstead_core::reconcile::Part;
 use serde_json::{Value, json};
 
@@ -62,10 +62,7 @@ fn routed_body<'a>(cluster: &ClusterState, ns: &NamespaceState, rendered: &'a Re
         (manifest.id.kind == "Service").then(|| cluster.object(ns, &manifest.id)).flatten().filter(|live| live.leads_to_gate)
         && cluster.object(ns, &if live.leads_to_shared_gate { shared_gate_policy() } else { gate_deployment() }).is_some()
     {
-        rendered.lead_to_gate(body.to_mut());
-        if live.leads_to_shared_gate {
-            body.to_mut()["spec"]["selector"][GATE_LABEL] = json!(SHARED_GATE);
-        }
+        if live.leads_to_shared_gate { rendered.lead_to_shared_gate(body.to_mut()) } else { rendered.lead_to_gate(body.to_mut()) }
     }
     if matches!(manifest.id.kind.as_str(), "Ingress" | "HTTPRoute") {
         keep_backend(&mut body, cluster, ns, rendered, &manifest.id);

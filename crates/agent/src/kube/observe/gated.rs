@@ -20,6 +20,10 @@ pub(crate) fn services(cluster: &ClusterState, ns: &NamespaceState, is_wanted: i
     services.filter(|(_, live)| is_wanted(live)).map(|(name, _)| core_object("Service", name)).collect()
 }
 
+pub(super) fn leads_to_shared_gate(cluster: &ClusterState, ns: &NamespaceState) -> bool {
+    !services(cluster, ns, |live| live.leads_to_shared_gate).is_empty()
+}
+
 pub(crate) fn has_gate(cluster: &ClusterState, ns: &NamespaceState) -> bool {
     cluster.object(ns, &gate_deployment()).is_some_and(|live| !live.deleting) && !gated_services(cluster, ns).is_empty()
 }

@@ -79,6 +79,7 @@ pub(crate) fn unnamed(cluster: &ClusterState, id: TenantId, namespace: &str) -> 
         receiving,
         handed_over,
         stopped: stop_blocker(cluster, ns).is_none(),
+        may_sleep: gated::leads_to_shared_gate(cluster, ns),
         ..TenantSeen::default()
     }
 }
@@ -107,6 +108,7 @@ pub(crate) fn compare(cluster: &ClusterState, desired: &DesiredTenant, namespace
     seen.may_crash_at_start = rendered.is_some_and(Rendered::starts_slowly)
         || ns.pods.values().any(|pod| pod.may_be_starting(jiff::Timestamp::now().as_second()));
     seen.has_gate = rendered.is_some_and(|rendered| matches!(rendered.gate, Some(Ok(_)))) && gated::has_gate(cluster, ns);
+    seen.may_sleep = gated::leads_to_shared_gate(cluster, ns);
     seen.has_running_job = ns.pods.values().any(|pod| pod.owner.starts_with("Job/") && !pod.ended && !pod.deleting);
     seen.has_operator_claims = rendered.is_some_and(Rendered::moves_operator_claims) && operators::claims(ns).next().is_some();
     seen.class_mark = ns.object.as_ref().and_then(|object| object.class_mark.clone());

@@ -32,6 +32,7 @@ const CHECK_EVERY: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(100);
 /// The pause after a failure, and how often the gate's objects are applied again while it has no pod.
 const RETRY_AFTER: Duration = Duration::from_secs(10);
+const WARN_EVERY: Duration = Duration::from_secs(60);
 const NEEDS_JOIN: &str = "if the agent lacks a right or a namespace, run `roadstead join --apply` again";
 
 /// Runs until it is aborted.
@@ -137,7 +138,7 @@ async fn keep_workload(writer: &Writer, board: &Board) {
 }
 
 async fn keep_slices(writer: &Writer, board: &Board) {
-    let mut has_failed = false;
+    let mut warned_at = None::<Instant>;
     loop {
         let changes = board.lock().slice_changes();
         let writes = stream::iter(changes).map(|(key, id, slice)| async move {
@@ -148,11 +149,12 @@ async fn keep_slices(writer: &Writer, board: &Board) {
             failure
         });
         let failure = writes.buffer_unordered(WRITES_AT_ONCE).fold(None, |first, failure| async { first.or(failure) }).await;
-        if let Some(error) = failure.as_ref().filter(|_| !has_failed) {
+        if let Some(error) = failure.filter(|_| warned_at.is_none_or(|at| at.elapsed() >= WARN_EVERY)) {
+            warned_at = Some(Instant::now());
             warn!(error, "a Service cannot be led to the pods of the shared gate; trying again");
         }
-        has_failed = failure.is_some();
-        sleep(if has_failed { CHECK_EVERY } else { PAUSE }).await;
+
+        sleep(PAUSE).await;
         let _changed_or_due = timeout(CHECK_EVERY, board.objects_changed.notified()).await;
     }
 }

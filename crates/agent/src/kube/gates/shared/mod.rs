@@ -21,7 +21,7 @@ pub(crate) use self::objects::SLICE_MANAGER;
 pub(super) use self::objects::{apply, delete, gate_policy, tenant_policy};
 use self::state::Board;
 pub use self::state::PORTS;
-pub(super) use self::state::State;
+pub(super) use self::state::{Proof, State};
 use crate::kube::actions::Writer;
 
 pub(super) struct SharedGate {

@@ -23,6 +23,9 @@ pub const PORTS: Range<u16> = 20_000..30_000;
 /// A pod that has not reported for this time leaves the path, because nothing would wake the tenants whose requests it holds.
 const SILENT_AFTER: Duration = Duration::from_secs(10);
 
+/// The pause after a failed write doubles, within these bounds.
+const RETRY_AFTER: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
+
 #[derive(Default)]
 pub(super) struct Board {
     state: Mutex<State>,
@@ -85,8 +88,18 @@ struct Tenant {
     used_in: Option<u64>,
     /// Whether slices should exist; `None` while no task looks after the tenant, and its slices stay as they are.
     is_published: Option<bool>,
-    /// Why a slice cannot be written.
-    problem: Option<String>,
+    /// Why a slice cannot be written, since when, and when that was last tried.
+    problem: Option<(String, Instant, Instant)>,
+}
+
+/// Whether the cluster's entry follows slices to the gate. If it does not, each attempt may fail requests, so one tenant tries for all.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Proof {
+    #[default]
+    Unknown,
+    TriedBy(TenantId, Instant),
+    Refuted(Instant),
+    Given,
 }
 
 #[derive(Default)]
@@ -102,6 +115,7 @@ pub(crate) struct State {
     pub(super) used: BTreeSet<TenantId>,
     /// The objects of the gate itself; empty until a tenant needs it.
     pub(super) workload: Vec<Value>,
+    pub(crate) proof: Proof,
     /// Why the gate cannot be started, watched or reached.
     pub(super) problem: Option<String>,
 }
@@ -153,6 +167,7 @@ impl State {
         };
         let routes: Vec<Route> = ports.iter().map(route).collect::<Option<_>>()?;
         let tenant = self.tenants.entry(id).or_default();
+        tenant.site.hold_s = tenant.site.hold_s.max(Limits::default().time.as_secs());
         if tenant.routes != routes {
             (self.number, self.publications) = (self.number + 1, self.publications + 1);
             (tenant.changed_in, tenant.routed_in, tenant.site.ports) = (self.number, self.number, site_ports(&routes));
@@ -237,7 +252,11 @@ impl State {
 
     /// Whether all pods hold a tenant's traffic, and have seen none since.
     pub(crate) fn is_quiet(&self, id: TenantId) -> bool {
-        self.tenants.get(&id).is_some_and(|it| it.site.sleep.is_asleep && self.is_confirmed(it.held_in) && it.used_in < Some(it.held_in))
+        // A pod that has left the path may still have open connections.
+        let all_report = self.pods.iter().flatten().all(|(_, pod)| pod.usage.is_some() || !pod.is_ready || pod.is_ending);
+        self.tenants
+            .get(&id)
+            .is_some_and(|it| all_report && it.site.sleep.is_asleep && self.is_confirmed(it.held_in) && it.used_in < Some(it.held_in))
     }
 
     /// Whether a client has reached a tenant through its present slices.
@@ -248,7 +267,7 @@ impl State {
     /// What may keep the gate from serving a tenant.
     pub(crate) fn problem_of(&self, id: TenantId) -> Option<String> {
         let of_pod = || self.pods.iter().flatten().find_map(|(_, pod)| pod.trouble.clone());
-        self.tenants.get(&id).and_then(|tenant| tenant.problem.clone()).or_else(of_pod).or_else(|| self.problem.clone())
+        self.tenants.get(&id).and_then(|tenant| Some(tenant.problem.as_ref()?.0.clone())).or_else(of_pod).or_else(|| self.problem.clone())
     }
 
     /// What a pod does not have yet. `sent` has the change of each site that it was sent last.
@@ -305,6 +324,9 @@ impl State {
         let mut changes: Vec<_> = gone.map(|(key, slice)| (key.clone(), slice.tenant, None)).collect();
         changes
             .extend(wanted.into_iter().filter(|(key, slice)| existing.get(key) != Some(slice)).map(|(key, it)| (key, it.tenant, Some(it))));
+        let rests =
+            |(_, since, tried): &(String, Instant, Instant)| tried.elapsed() < (*tried - *since).clamp(RETRY_AFTER.0, RETRY_AFTER.1);
+        changes.retain(|(_, id, _)| !self.tenants[id].problem.as_ref().is_some_and(rests));
         // Clients of awake tenants notice a missing pod first.
         changes.sort_by_key(|(_, id, _)| self.tenants[id].site.sleep.is_asleep);
         changes
@@ -312,7 +334,8 @@ impl State {
 
     pub(super) fn written(&mut self, key: SliceId, id: TenantId, result: Result<Option<Slice>, String>) {
         if let Some(tenant) = self.tenants.get_mut(&id) {
-            tenant.problem = result.as_ref().err().cloned();
+            let since = tenant.problem.as_ref().map_or_else(Instant::now, |(_, since, _)| *since);
+            tenant.problem = result.as_ref().err().map(|why| (why.clone(), since, Instant::now()));
         }
         match (result, &mut self.slices) {
             (Ok(Some(slice)), Some(slices)) => drop(slices.insert(key, slice)),

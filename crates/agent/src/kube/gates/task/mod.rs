@@ -359,8 +359,9 @@ impl Task {
         let (tenant, runs) = (&work.desired.intent.name, work.desired.intent.should_run());
         let has_pod = work.has_gate_pod();
         let works = has_pod && (!runs || self.gate.answer.is_some() && self.gate.ends < MAX_ENDS);
-        let gated = work.gated_services();
-        for service in gated.iter().filter(|id| services_for(job, plan).all(|due| due != *id) || runs && !works) {
+        // A sleeper has no pods to go back to.
+        let (gated, waits) = (work.gated_services(), self.sharing.is_dormant && has_pod);
+        for service in gated.iter().filter(|id| services_for(job, plan).all(|due| due != *id) || runs && !works && !waits) {
             warn!(%tenant, %service, "the gate cannot serve; requests go to the tenant's pods again");
             work.lead_to_tenant(service).await?;
         }

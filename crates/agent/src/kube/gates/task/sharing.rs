@@ -5,9 +5,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use roadstead_class::{GATE_ORIGIN, GatePlan, Rendered, SharedPort};
-use roadstead_core::model::Role;
+use roadstead_class::{GATE_LABEL, GATE_ORIGIN, GatePlan, Rendered, SHARED_GATE, SharedPort};
 use roadstead_core::model::migration::GateState;
+use roadstead_core::model::{Role, TenantId};
 use roadstead_core::reconcile::GateJob;
 use roadstead_gate::{Destination, Sleep, reaches_gate};
 use serde_json::json;
@@ -18,7 +18,7 @@ use crate::interpreter::Failed;
 use crate::kube::actions::TenantWork;
 use crate::kube::errors;
 use crate::kube::gates::objects::Start;
-use crate::kube::gates::shared::{apply, delete, gate_policy, tenant_policy};
+use crate::kube::gates::shared::{Proof, apply, delete, gate_policy, tenant_policy};
 use crate::kube::gates::wish::{Wish, plan_of};
 use crate::kube::object::forwarder::shared_gate_policy;
 use crate::kube::object::managed_fields::MANAGER;
@@ -26,7 +26,7 @@ use crate::kube::object::managed_fields::MANAGER;
 /// How long the cluster's network is given to follow a new policy or selector.
 const SPREADS_WITHIN: Duration = Duration::from_secs(2);
 /// How long the entry may need to send a request to the gate, and the pause before another attempt.
-const PROOF: (Duration, Duration) = (Duration::from_secs(15), Duration::from_secs(600));
+const PROOF: (Duration, Duration) = (Duration::from_secs(20), Duration::from_secs(1800));
 /// The annotation of the tenant's policy with a digest of all objects that the gate needs. It is written last.
 const PREPARED: &str = "roadstead.dev/prepared";
 
@@ -41,6 +41,7 @@ pub(super) struct Sharing {
     /// Since when the slices have waited for a request through the entry, and when they were last withdrawn for lack of one.
     unproved: Option<Instant>,
     refuted: Option<Instant>,
+    probed: Option<Instant>,
     /// Since when all Services lead to the gate, and since when none does.
     entered: Option<Instant>,
     left: Option<Instant>,
@@ -76,9 +77,11 @@ impl Task {
         };
         let (result, mut why_not) = match plan {
             Ok((plan, ports)) if is_wanted => (Box::pin(self.stay_shared(work, wish, plan, ports)).await, None),
+            // The gate holds its requests until it has woken.
+            other if self.sharing.is_dormant => (self.stop_isolating(work).await.map(|()| false), other.err()),
             other => (Box::pin(self.end_sharing(work)).await.map(|()| false), other.err()),
         };
-        let is_ready = result == Ok(true);
+        let is_ready = result == Ok(true) && self.sharing.refuted.is_none();
         let is_due = is_wanted && wish.job().is_none() && plan_of(work.desired).is_some_and(|plan| !is_ready && self.may_enter(work, plan));
         self.sharing.unready = is_due.then(|| self.sharing.unready.unwrap_or_else(Instant::now));
         if self.sharing.refuted.is_some() {
@@ -98,7 +101,7 @@ impl Task {
             *progress != before
         });
         match () {
-            () if !is_wanted && !is_shared => TICKS[2],
+            () if !is_wanted && !is_shared => Duration::MAX,
             () if intent.wakes() && is_dormant || intent.sleeps() && is_ready && !may_fall_asleep => TICKS[0],
             () if result.is_ok() && !is_late && (!is_ready || is_dormant && !intent.sleeps()) => TICKS[1],
             () => CALL_EVERY,
@@ -123,7 +126,15 @@ impl Task {
             work.has_shared_gate() && plan.objects.iter().all(|it| !it.id.name.starts_with(GATE_ORIGIN) || work.live(&it.id).is_some());
         self.sharing.prepared.take_if(|(known, _)| !Arc::ptr_eq(known, rendered) || !has_objects);
         self.sharing.refuted.take_if(|at| at.elapsed() >= PROOF.1);
-        let is_outdated = self.sharing.prepared.is_none() && work.is_gate_outdated();
+        let has_other_ports = || plan.services.iter().any(|it| led.contains(&it.id) && !work.is_service_current(&it.id));
+        let is_outdated =
+            (self.sharing.prepared.is_none() || self.sharing.entered.is_none()) && (work.is_gate_outdated() || has_other_ports());
+        if let Proof::Refuted(at) = self.shared.read(|gate| gate.proof)
+            && at.elapsed() < PROOF.1
+            && (led.is_empty() || self.sharing.unproved.is_some())
+        {
+            self.sharing.refuted = Some(at);
+        }
         if !is_dormant && (is_outdated || self.sharing.refuted.is_some() || !self.shared.read(|gate| gate.has_pods())) {
             return self.leave_path(work).await.map(|_| false);
         }
@@ -156,6 +167,10 @@ impl Task {
         }
         self.shared.change(|gate| gate.publish(id, true));
         self.sharing.left = None;
+        // A sleeper has entered the path without a proof, because its own gate would have answered.
+        if self.sharing.unproved.is_some() && own.is_empty() {
+            self.prove(work, plan).await;
+        }
         let is_settled = self.sharing.entered.get_or_insert_with(Instant::now).elapsed() >= SETTLE;
         Ok(listens && (is_settled || is_dormant) && self.shared.read(|gate| gate.is_in_slices(id)))
     }
@@ -185,23 +200,24 @@ impl Task {
 
     /// Adds the gate to the endpoints. When a request has come that way, removes the other endpoints.
     async fn enter_path(&mut self, work: &TenantWork<'_>, plan: &GatePlan) -> Result<(), Failed> {
-        let id = work.desired.intent.id;
+        let (id, is_dormant, has_entered) = (work.desired.intent.id, self.sharing.is_dormant, !work.shared_services().is_empty());
+        if !is_dormant && !has_entered && plan.hostname.is_some() && !self.shared.change(|gate| take_turn(&mut gate.proof, id)) {
+            return Ok(());
+        }
         self.sharing.left = None;
         self.shared.change(|gate| gate.publish(id, true));
-        if !self.shared.read(|gate| gate.is_in_slices(id)) && work.shared_services().is_empty() {
-            return Ok(());
+        if !has_entered {
+            if !self.shared.read(|gate| gate.is_in_slices(id)) {
+                return Ok(());
+            }
+            let has_spread = self.sharing.unproved.get_or_insert_with(Instant::now).elapsed() >= SPREADS_WITHIN;
+            let can_prove = !is_dormant && plan.hostname.is_some() && work.gated_services().is_empty();
+            if !(if can_prove { self.prove(work, plan).await } else { has_spread }) {
+                return Ok(());
+            }
+            // The time for a later proof begins now.
+            self.sharing.unproved = self.sharing.unproved.filter(|_| plan.hostname.is_some()).map(|_| Instant::now());
         }
-        let waited = self.sharing.unproved.get_or_insert_with(Instant::now).elapsed();
-        // The tenant's own gate would answer a probe too.
-        let is_proved = match plan.hostname.as_ref().filter(|_| !self.sharing.is_dormant && work.gated_services().is_empty()) {
-            Some(hostname) => self.shared.read(|gate| gate.was_used(id)) || reaches_gate(self.entry(plan), hostname).await,
-            None => waited >= SPREADS_WITHIN || !work.shared_services().is_empty(),
-        };
-        if !is_proved {
-            self.sharing.refuted = (waited >= PROOF.0).then(Instant::now);
-            return Ok(());
-        }
-        self.sharing.unproved = None;
         for service in &plan.services {
             work.lead_to_shared_gate(&service.id).await?;
         }
@@ -209,6 +225,25 @@ impl Task {
             work.lead_to_tenant(service).await?;
         }
         Ok(())
+    }
+
+    /// Whether a request through the entry has reached the gate.
+    async fn prove(&mut self, work: &TenantWork<'_>, plan: &GatePlan) -> bool {
+        let id = work.desired.intent.id;
+        let mut is_proved = self.shared.read(|gate| gate.was_used(id));
+        if let Some(hostname) =
+            plan.hostname.as_ref().filter(|_| !is_proved && self.sharing.probed.is_none_or(|at| at.elapsed() >= CALL_EVERY))
+        {
+            (self.sharing.probed, is_proved) = (Some(Instant::now()), reaches_gate(self.entry(plan), hostname).await);
+        }
+        if is_proved {
+            self.sharing.unproved = None;
+            self.shared.change(|gate| gate.proof = Proof::Given);
+        } else if self.sharing.unproved.take_if(|since| since.elapsed() >= PROOF.0).is_some() {
+            self.sharing.refuted = Some(Instant::now());
+            self.shared.change(|gate| gate.proof = if gate.proof == Proof::Given { Proof::Given } else { Proof::Refuted(Instant::now()) });
+        }
+        is_proved
     }
 
     fn entry(&self, plan: &GatePlan) -> Destination {
@@ -230,6 +265,18 @@ impl Task {
         Ok(left_for)
     }
 
+    /// A tenant that is no longer confined loses its other policies. The one for the gate would then deny all other traffic.
+    async fn stop_isolating(&self, work: &TenantWork<'_>) -> Result<(), Failed> {
+        let (policy, is_free) = (shared_gate_policy(), work.desired.intent.adoption.as_ref().is_some_and(|it| !it.is_confined));
+        let selects_all = || work.live(&policy).is_some_and(|live| live.managed.to_value()["spec"]["podSelector"]["matchLabels"].is_null());
+        if is_free && selects_all() {
+            let mut body = tenant_policy((&work.namespace, &work.desired.intent.id.to_string()), &[], &[]);
+            body["spec"] = json!({"podSelector": {"matchLabels": {GATE_LABEL: SHARED_GATE}}});
+            work.writer.apply(&policy, &work.namespace, &body, MANAGER).await?;
+        }
+        Ok(())
+    }
+
     /// Removes everything that the tenant has for the shared gate. Its policy goes last, because a new agent finds the rest by it.
     async fn end_sharing(&mut self, work: &TenantWork<'_>) -> Result<(), Failed> {
         let id = work.desired.intent.id;
@@ -238,6 +285,7 @@ impl Task {
         }
         self.shared.start();
         self.sharing.prepared = None;
+        self.stop_isolating(work).await?;
         // The rest goes with the namespace.
         if work.desired.intent.role == Role::Absent {
             self.shared.change(|gate| gate.publish(id, false));
@@ -250,6 +298,19 @@ impl Task {
         work.remove_shared_gate().await?;
         self.shared.change(|gate| gate.let_go(id));
         Ok(())
+    }
+}
+
+/// Whether a tenant may try the way through the gate now.
+fn take_turn(proof: &mut Proof, id: TenantId) -> bool {
+    match *proof {
+        Proof::Given => true,
+        Proof::TriedBy(other, since) if since.elapsed() < READY_WITHIN / 2 => other == id,
+        Proof::Refuted(at) if at.elapsed() < PROOF.1 => false,
+        Proof::Unknown | Proof::TriedBy(..) | Proof::Refuted(_) => {
+            *proof = Proof::TriedBy(id, Instant::now());
+            true
+        }
     }
 }
 
