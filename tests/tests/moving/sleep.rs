@@ -7,7 +7,7 @@ use roadstead_tests::process::until;
 use crate::moving::gate::{class, url};
 use crate::moving::world::World;
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn a_sleeper_moves_without_waking_and_loses_no_request() -> Result<()> {
     let world = World::start().await?;
     world.apply(&format!("{}  sleep: {{after: 1s}}\n", class("1.0.0")?))?;

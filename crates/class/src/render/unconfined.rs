@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::gate::GATE_LABEL;
+use super::gated::GATE_LABEL;
 use super::renderer::{RenderedObject, Renderer};
 use crate::fields::{list, selects};
 use crate::rendered::Manifest;
