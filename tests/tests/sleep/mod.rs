@@ -7,6 +7,8 @@ use roadstead_tests::testbed::EntryKind;
 use serde_json::Value;
 
 const SHOP: &str = "shop";
+/// The test sends orders while it waits, with a call of kubectl between two of them.
+const MAX_ORDERS: usize = 10_000;
 
 /// The shop, with the cluster whose entry its clients use, and the orders that it has acknowledged.
 struct Shop {
@@ -32,6 +34,7 @@ async fn a_sleeper_loses_no_request_through_outages_a_move_and_a_roll_out() -> R
 impl Shop {
     /// Sends one order, and does not repeat it.
     async fn order(&mut self) -> Result<()> {
+        ensure!(self.orders.len() < MAX_ORDERS, "the test waits in vain");
         let order = self.orders.len().to_string();
         self.clusters.ask(self.entry, SHOP, ("POST", "/"), &order).await?;
         self.orders.push(order);
@@ -112,11 +115,11 @@ impl Shop {
         self.clusters.put_to_sleep(&[SHOP]).await?;
         let changed = |text: String| text.replace("      - name: web\n", "      - name: web\n        env: [{name: NEW, value: \"1\"}]\n");
         self.clusters.apply_sleepy("2.0.0", changed)?;
-        self.clusters.run(&["rollout", "start", "sleepy@2.0.0", "--soak", "0s", "--wait", "--timeout", "300s"])?;
+        self.clusters.run(&["rollout", "sleepy@2.0.0", "--soak", "0s", "--wait", "--timeout", "300s"])?;
         ensure!(self.pods(1, "spec.containers[0].env[*].name")? == "NEW", "the canary has not run the version");
         self.clusters.put_to_sleep(&[SHOP]).await?;
         self.clusters.apply_sleepy("3.0.0", |text| changed(text).replace("after: 1h", "after: never"))?;
-        self.clusters.run(&["rollout", "start", "sleepy@3.0.0", "--soak", "0s"])?;
+        self.clusters.run(&["rollout", "sleepy@3.0.0", "--soak", "0s"])?;
         while self.clusters.kubectl_in(1, SHOP, &["get", "networkpolicies,endpointslices", "--output=name"])?.contains("roadstead-") {
             self.order().await?;
         }

@@ -52,6 +52,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ::kube::Api;
 use roadstead_api::v1::{ObjectDiff, TenantNotice};
+use roadstead_class::{NAME_LABEL, may_be_namespace_of, namespace_of};
 use roadstead_core::model::backup::StoreSpec;
 use roadstead_core::model::intent::VolumeIntent;
 use roadstead_core::model::migration::GateState;
@@ -155,7 +156,14 @@ impl Interpreter for KubeInterpreter {
     }
 
     fn namespaces_of(&self, id: TenantId) -> Vec<String> {
-        self.writer.store.read().by_tenant.get(&id).into_iter().flatten().map(ToString::to_string).collect()
+        let cluster = self.writer.store.read();
+        // The namespace of a taken spare does not show its customer's name, and a new tenant with that name must wait for an orphan.
+        let by_label = |name: &String| {
+            let namespace = cluster.namespaces.get(name)?.object.as_ref().filter(|_| may_be_namespace_of(name, &id.to_string()))?;
+            Some(namespace_of(&Name::new(namespace.live.managed.to_value()["metadata"]["labels"][NAME_LABEL].as_str()?).ok()?, id))
+        };
+        let names = cluster.by_tenant.get(&id).into_iter().flatten();
+        names.flat_map(|name| by_label(name).filter(|other| other != name).into_iter().chain([name.clone()])).collect()
     }
 
     fn set_orphans(&self, orphans: &[TenantId]) {

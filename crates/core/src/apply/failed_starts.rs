@@ -70,12 +70,12 @@ impl Applier<'_> {
             other.spec.class == *class && is_running && !state.is_asleep(other.id) && other.is_served_by(target)
         };
         let is_untried = || is_automatic && !state.tenants_of_cluster(target).any(runs_there);
-        tenant.spec.desired != Desired::Running && (last_failed_start(state, &(target, class.clone())).is_some() || is_untried())
+        !state.is_awake(tenant) && (last_failed_start(state, &(target, class.clone())).is_some() || is_untried())
     }
 
-    /// The record of a migration to a target that is in doubt. It is unchanged unless the tenant is hibernated.
+    /// The record of a migration to a target that is in doubt. It is unchanged unless the tenant is hibernated or sleeps.
     pub(super) fn awaiting_start(&self, tenant: &Tenant, moving: &Moving, record: Migration) -> Migration {
-        let is_untried = tenant.spec.desired != Desired::Running && !moving.is_return && record.soak_end == SoakEnd::OnTime;
+        let is_untried = !self.state.is_awake(tenant) && !moving.is_return && record.soak_end == SoakEnd::OnTime;
         let is_kept = is_untried && self.state.level() >= FeatureLevel::LATE_STARTS;
         if is_kept { Migration { soak_end: SoakEnd::AfterStart, ..record } } else { record }
     }
@@ -100,6 +100,7 @@ impl Applier<'_> {
     /// Lets all soak times of a running tenant end on time. The caller stores the tenant.
     pub(super) fn forget_failed_start(&mut self, tenant: &mut Tenant) {
         match tenant.phase {
+            _ if self.state.is_asleep(tenant.id) => return,
             Phase::Bound { running: true, .. } => {}
             Phase::Moving(moving) if moving.is_running() => {
                 if let Some(record) = self.state.migration_of(tenant.id).filter(|record| record.soak_end == SoakEnd::AfterStart) {

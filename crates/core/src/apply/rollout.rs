@@ -4,6 +4,7 @@ use super::applier::{Applier, CommandResult};
 use crate::model::rollout::{
     IdleReport, Member, MemberStatus, ReadyReport, Relapse, Rollout, RolloutCommand, RolloutControl, RolloutRetry, RolloutState,
 };
+use crate::model::sleep::Order;
 use crate::model::{ClusterId, Desired, Done, FeatureLevel, Name, Tenant, Trouble, TroubleKind};
 use crate::rules::reporting_cluster;
 use crate::rules::rollout::{
@@ -102,6 +103,8 @@ impl Applier<'_> {
             let relapse = (self.state.level() >= FeatureLevel::FAILED_VERSIONS).then_some(relapse);
             let member = Member { status, place: Some((cluster, binding.shard)), relapse, ..member.clone() };
             self.state.put_member(class, tenant.id, member);
+            // The trouble may be a slow stop, and only a start ends the doubt.
+            self.give_order(tenant.id, Order::Wake);
         } else if member.status == MemberStatus::Unverified && self.is_blocked_at_start(tenant, trouble) {
             let status = MemberStatus::Changing { since: self.time(), was_troubled: false };
             let member = Member { status, place: None, ..member.clone() };

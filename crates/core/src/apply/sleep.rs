@@ -1,6 +1,7 @@
 //! Reports and orders about sleep. They change neither the tenant's record nor its revision, so they cause no conflict for callers.
 
 use super::applier::{Applier, CommandResult};
+use crate::model::migration::SoakEnd;
 use crate::model::sleep::{Activity, Order, Peaks, SeenSleep, Sleep, SleepCommand};
 use crate::model::{Done, EventKind, Name, Tenant, TenantEvent, TenantId, places};
 use crate::rules::reporting_cluster;
@@ -35,7 +36,14 @@ impl Applier<'_> {
         }
     }
 
-    fn record_activity(&mut self, tenant: Tenant, seen: &SeenSleep) {
+    fn record_activity(&mut self, mut tenant: Tenant, seen: &SeenSleep) {
+        // Only a tenant that was ready falls asleep, so its old volumes need not wait for a start any longer.
+        let of_migration = self.state.migration_of(tenant.id).map(|record| record.soak_end);
+        let awaits_start = tenant.old_copies.iter().map(|copy| copy.soak_end).chain(of_migration).any(|end| end == SoakEnd::AfterStart);
+        if awaits_start && seen.activity == Activity::Asleep && self.state.sleep_of(tenant.id).is_some_and(|known| !known.is_asleep) {
+            self.keep_tenant(tenant.clone(), []);
+            tenant = self.state.tenant_by_id(tenant.id).unwrap_or(tenant);
+        }
         let mut record = self.state.sleep_of(tenant.id).cloned().unwrap_or(Sleep { since: self.time(), ..Sleep::default() });
         record.order = record.order.filter(|(given, _)| *given > seen.answered);
         if record.is_asleep != (seen.activity == Activity::Asleep) {

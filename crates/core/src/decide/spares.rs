@@ -93,7 +93,7 @@ impl WorkingCopy {
         self.spares.next_pass = now.after(PASS_EVERY);
         let (stocks, refused) = (stocks_with_spares(state), self.spares.refused.take());
         let mut kept: Vec<&Tenant> = stocks.iter().flat_map(|(stock, spares)| worth_keeping(state, stock, spares, now)).collect();
-        if state.spares().next().is_some() {
+        if state.spares().next().is_some() || now < self.spares.next_refill {
             self.yield_room(state, refused, &mut kept, now);
         }
         let kept: BTreeSet<TenantId> = kept.iter().map(|spare| spare.id).collect();
@@ -122,6 +122,10 @@ impl WorkingCopy {
         for (spec, survive) in demand {
             let mut search = |ledger: &Ledger| admission::place(&mut self.cache, ledger, &residents, &spec, survive).ok();
             let Some(best) = search(&without) else { continue };
+            // A drain may wait for hours, and new spares would take its room again.
+            if now < self.spares.next_refill {
+                self.spares.next_refill = now.after(REFILL_PAUSE);
+            }
             // A spare must not push a tenant into rented room.
             let pool = |cluster| self.ledger.site(cluster).map(|site| &site.pool);
             let found = match search(&present).filter(|found| pool(found.cluster) <= pool(best.cluster)) {

@@ -1,6 +1,7 @@
 //! Counts the members of a roll-out by their status.
 
 use super::silent_cluster;
+use super::sleepers::awaits_release;
 use crate::model::rollout::{Member, MemberStatus, Rollout};
 use crate::model::{FeatureLevel, Millis, Tenant, TenantId, Timestamp};
 use crate::sabotage::{self, Fault};
@@ -72,13 +73,15 @@ impl Progress {
     #[must_use]
     pub fn of(state: &State, rollout: &Rollout) -> Self {
         let mut progress = Self { cohorts: vec![Counts::default(); rollout.options.cohorts.len()], ..Self::default() };
-        for (_, member) in state.members_of(&rollout.class) {
+        let mut held = 0;
+        for (id, member) in state.members_of(&rollout.class) {
             progress.all.add(&member.status);
             if let Some(cohort) = progress.cohorts.get_mut(usize::from(member.cohort)) {
                 cohort.add(&member.status);
             }
             if member.cohort <= rollout.cohort {
                 progress.begun.add(&member.status);
+                held += u32::from(member.status == MemberStatus::Waiting && awaits_release(state, rollout, id));
             }
             if let MemberStatus::Ready { since } = member.status {
                 progress.soaked_at = progress.soaked_at.max(since.after(rollout.options.soak));
@@ -102,7 +105,8 @@ impl Progress {
         if progress.begun.total() == 0 {
             progress.canaries_soaked_at = rollout.started_at.after(rollout.options.soak);
         }
-        progress.max_failing = rollout.options.max_failing.among(progress.begun.total() - progress.begun.skipped);
+        // Sleepers that are not tried would raise the limit above the number of canaries.
+        progress.max_failing = rollout.options.max_failing.among(progress.begun.total() - progress.begun.skipped - held);
         progress
     }
 

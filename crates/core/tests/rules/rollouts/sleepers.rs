@@ -131,3 +131,23 @@ fn spares_follow_a_roll_out_and_its_undo_and_are_no_members() {
     undo(&mut fleet);
     assert_eq!(versions(&mut fleet), ["4"]);
 }
+
+#[test]
+fn sleepers_that_are_not_tried_do_not_raise_the_limit_of_failures() {
+    let mut fleet = sleepy_fleet(160, 0);
+    start(&mut fleet, "2", RolloutOptions { max_failing: "10%".parse().expect("a limit"), ..cohorts("50%,100%") });
+    for tenant in &woken(&fleet)[..3] {
+        block(&mut fleet, tenant);
+    }
+    prove(&mut fleet);
+    assert_eq!((state(&fleet) == RolloutState::Done, having(&fleet, "2").len()), (false, 20));
+}
+
+#[test]
+fn a_canary_whose_stop_is_slow_is_woken_to_end_the_doubt() {
+    let mut fleet = sleepy_fleet(10, 1);
+    start(&mut fleet, "2", RolloutOptions { soak: Millis::from_secs(3600), ..cohorts("10%,100%") });
+    prove(&mut fleet);
+    fleet.report_facts("t0", &[], Some((TroubleKind::Waits, "it is being stopped")));
+    assert_eq!(woken(&fleet), ["t0"]);
+}

@@ -72,8 +72,8 @@ async fn sign_up(clusters: &Clusters, name: &str, version: &str, has_spare: bool
     }
     let took = began.elapsed();
     eprintln!("{name}: answered after {took:.2?}");
-    clusters.run(&["delete", "tenant", name, "--purge", "--yes"])?;
+    clusters.run(&["delete", "tenant", name, "--purge"])?;
     // The agent removes only five tenants without an approval.
-    clusters.run(&["admin", "allow-removals", "red", "--count", "1"])?;
+    let _none_waits = clusters.run(&["allow-removals", "red", "--count", "1"]);
     Ok(took.as_secs_f64())
 }
