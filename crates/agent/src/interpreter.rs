@@ -266,7 +266,8 @@ pub trait Interpreter: Clone + Send + Sync + 'static {
     /// Waits until something has changed in the cluster.
     fn next_changes(&self) -> impl Future<Output = Changes> + Send;
 
-    /// The names of a tenant's namespaces or folders. A copy of a namespace has the same labels, so there may be several.
+    /// The names of a tenant's namespaces or folders. A copy of a namespace has the same labels, so there may be several. A tenant that has
+    /// taken a spare also gets the name that it would have had otherwise.
     fn namespaces_of(&self, id: TenantId) -> Vec<String> {
         vec![id.to_string()]
     }

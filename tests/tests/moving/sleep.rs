@@ -26,5 +26,9 @@ async fn a_sleeper_moves_without_waking_and_loses_no_request() -> Result<()> {
     let refused = world.run(&["sleep", "acme", "--wait"]).expect_err("a tenant in use stays awake");
     assert!(format!("{refused:#}").contains("awake"), "{refused:#}");
     assert_eq!(customers.check(&volume.join("orders")).await?.contradictions, [""; 0]);
+
+    world.run(&["sleep", "acme", "--wait"])?;
+    std::fs::write(volume.join("../../../../broken"), "")?;
+    world.run(&["wake", "acme", "--wait", "--timeout", "10s"]).expect_err("a tenant that cannot start is not awake");
     Ok(())
 }

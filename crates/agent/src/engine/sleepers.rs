@@ -61,7 +61,7 @@ impl Sleepers {
             let (after, gate) =
                 tenant.sleep().map_or((Millis(0), GateState::Failed("it has no idle time".to_owned())), |it| (it.after, gate));
             let gate = run.as_ref().map_or_else(|why| GateState::Failed(why.clone()), |_| gate);
-            known.obstacle = if let GateState::Failed(why) = &gate { Some(why.clone()) } else { None };
+            known.obstacle = if let (GateState::Failed(why), Some(_)) = (&gate, tenant.sleep()) { Some(why.clone()) } else { None };
             let uses = UseSeen { after, is_used, gate, is_backed_up, next_run: run.clone().unwrap_or_default() };
             known.sleeper.follow(&tenant.intent, &uses, seen.zip(condition), now);
         }

@@ -257,6 +257,10 @@ impl LocalInterpreter {
             Action::Claim => tenant.claim(&desired.intent),
             Action::Put(part) => {
                 tenant.put(desired, *part)?;
+                if *part == Part::Workloads && desired.intent.wakes() {
+                    // A sleeper that a restored service has forgotten is not observed again, and has lost its gate.
+                    self.gates.wish(desired.intent.name.as_str(), tenant.folder(), tenant.wish(desired));
+                }
                 if *part == Part::Workloads {
                     lock(&self.checks).starting.push_back((Instant::now() + READY_AFTER, desired.intent.id));
                 }

@@ -84,12 +84,12 @@ impl Gates {
         self.replace(tenant, folder, wish, false);
     }
 
-    /// Removes the wish of a folder that no intent names any more. A process that `listens` goes on serving, as an orphan does in
+    /// Removes the wish of a folder that no intent names any more. A process that listens has the wish `passing`, and goes on serving, as an orphan does in
     /// Kubernetes: a restored service may bind it again a moment later.
-    pub(super) fn withdraw(&self, folder: &Path, listens: bool) {
-        let found = self.lock().iter().find_map(|(tenant, it)| Some((tenant.clone(), *it.wishes.get(folder)?)));
-        if let Some((tenant, wish)) = found {
-            self.replace(&tenant, folder, listens.then_some(wish), listens);
+    pub(super) fn withdraw(&self, folder: &Path, passing: Option<Wish>) {
+        let found = self.lock().iter().find(|(_, it)| it.wishes.contains_key(folder)).map(|(tenant, _)| tenant.clone());
+        if let Some(tenant) = found {
+            self.replace(&tenant, folder, passing, passing.is_some());
         }
     }
 

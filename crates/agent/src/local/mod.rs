@@ -37,6 +37,7 @@ use crate::backup::{Credentials, TenantData};
 use crate::copier::{CopyPart, LocalCopier, Reach};
 use crate::interpreter::{Changes, ClusterFacts, DesiredTenant, Failed, Interpreter, RecentRemovals};
 use cluster::lock;
+use gates::Wish;
 use secrets::KEY_FILE;
 
 pub use crate::folders::remove_folder;
@@ -113,7 +114,9 @@ impl Interpreter for LocalInterpreter {
 
     fn namespaces_of(&self, id: TenantId) -> Vec<String> {
         let tenant = lock(&self.tenants).get(&id).cloned();
-        tenant.map(|tenant| lock(&tenant).folder_name()).into_iter().collect()
+        let Some(tenant) = tenant.as_deref().map(lock) else { return Vec::new() };
+        let by_name = tenant.record().later_name.as_ref().map(|name| roadstead_class::namespace_of(name, id));
+        by_name.into_iter().chain([tenant.folder_name()]).collect()
     }
 
     fn find_orphans(&self, is_named: impl Fn(TenantId) -> bool) -> Result<Vec<(TenantId, TenantSeen)>, Failed> {
@@ -122,7 +125,8 @@ impl Interpreter for LocalInterpreter {
         let orphans = tenants.into_iter().filter_map(|(id, tenant)| {
             let mut tenant = tenant.try_lock().ok()?;
             let seen = tenant.record().id().map(|_| tenant.observe(None));
-            self.gates.withdraw(tenant.folder(), seen.is_some() && tenant.port().is_some());
+            self.gates
+                .withdraw(tenant.folder(), tenant.port().filter(|_| seen.is_some()).map(|port| Wish::Pass(tenant.record().epoch(), port)));
             Some((id, seen?))
         });
         Ok(orphans.collect())

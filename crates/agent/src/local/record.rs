@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use roadstead_core::model::{Epoch, Incarnation, TenantId};
+use roadstead_core::model::{Epoch, Incarnation, Name, TenantId};
 use roadstead_core::reconcile::ClassMark;
 use serde::{Deserialize, Serialize};
 
@@ -61,6 +61,9 @@ pub(super) struct Record {
     pub(super) bounds: Option<String>,
     /// The hostnames that were applied, separated by spaces.
     pub(super) routes: Option<String>,
+    /// The name of a tenant that has taken a spare. The name of its folder does not show it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) later_name: Option<Name>,
     /// Names of the secrets that were created.
     pub(super) secrets: Vec<String>,
     /// Volumes that were created, by name.

@@ -1,5 +1,7 @@
 //! `sleep`: orders tenants to fall asleep. `wake` gives the opposite order with the functions of this module.
 
+use std::collections::BTreeSet;
+
 use clap::Args;
 use roadstead_api::v1;
 use roadstead_client::{Client, request_id, send};
@@ -117,4 +119,15 @@ pub(super) async fn until_answered(client: &Client, names: &[String], waiting: W
         Ok(())
     })
     .await
+}
+
+/// Wakes those of the `changed` tenants that may sleep, because only a start shows whether a change works.
+pub(super) async fn try_changes(client: &Client, changed: &BTreeSet<String>, waiting: Waiting) -> Result<(), Failure> {
+    let may_sleep = |tenant: &v1::Tenant| tenant.status.as_ref().is_some_and(|status| status.sleep.is_some());
+    let tenants = read_tenants(client, changed).await?.into_iter();
+    let sleepers: Vec<String> = tenants.filter(|(_, tenant)| tenant.as_ref().is_some_and(may_sleep)).map(|(name, _)| name).collect();
+    for name in &sleepers {
+        order(client, name, v1::SleepOrder::Wake, false).await?;
+    }
+    if sleepers.is_empty() { Ok(()) } else { until_answered(client, &sleepers, waiting).await }
 }

@@ -143,10 +143,12 @@ impl Sleeper {
         self.without_gate = (uses.gate != GateState::Ready).then(|| self.without_gate.unwrap_or(now));
         let is_answered = match &mut self.stage {
             SleepStage::Waking { since } => {
-                if is_running == Some(true) || now.since(*since) >= WAKING_LASTS {
+                let is_over = is_running == Some(true) || now.since(*since) >= WAKING_LASTS;
+                if is_over {
                     self.stage = SleepStage::Awake { used_at: now, ready_at: now, has_gate: true };
                 }
-                is_called
+                // The tenant counts as running all along, so only the answer tells a caller that the start is over.
+                is_called && is_over
             }
             SleepStage::Asleep { is_stopped, turn } => {
                 *is_stopped |= known.is_some_and(|(seen, _)| seen.stopped);
@@ -169,8 +171,11 @@ impl Sleeper {
                 let is_proved =
                     |seen: &TenantSeen| seen.class_mark.is_none() || now.since(*ready_at) >= seen.time_to_prove.max(SHORTEST_IDLE);
                 let can_stop = known.is_some_and(|(seen, _)| may_stop(wanted, seen) && is_proved(seen));
+                let is_kept_awake = is_running == Some(true) && known.is_some_and(|(seen, _)| !may_stop(wanted, seen));
                 let gives_up = |(_, since): (Revision, Timestamp)| {
-                    !*has_gate || now.since(since) >= if is_settled && (can_stop || has_work) { ORDER_WAITS.0 } else { ORDER_WAITS.1 }
+                    !*has_gate
+                        || now.since(since)
+                            >= if is_kept_awake || is_settled && (can_stop || has_work) { ORDER_WAITS.0 } else { ORDER_WAITS.1 }
                 };
                 if is_idle && is_settled && can_stop && !has_work && !uses.is_backed_up {
                     self.stage = SleepStage::Asleep { is_stopped: false, turn: None };

@@ -224,6 +224,11 @@ fn configuration(TenantStatus { intent, seen, .. }: &TenantStatus<'_>) -> u64 {
     hasher.finish()
 }
 
+/// Whether a tenant falls asleep or wakes without a crash, and no caller waits for its start.
+fn is_routine(TenantStatus { intent, seen, .. }: &TenantStatus<'_>) -> bool {
+    intent.sleeps() || intent.wakes() && seen.restarts.is_empty() && intent.sleep.order.is_none_or(|(_, order)| order != Order::Wake)
+}
+
 fn trouble(status: &TenantStatus<'_>, cluster: &str, accepted: Option<&Trouble>, waits: &mut Waits, now: Timestamp) -> Option<Trouble> {
     let id = status.intent.id;
     let crash_loop = waits.crash_loops.follow(status, configuration(status), now).map(|why| (TroubleKind::Waits, why));
@@ -245,9 +250,7 @@ fn trouble(status: &TenantStatus<'_>, cluster: &str, accepted: Option<&Trouble>,
         // The source keeps its volumes only if the placement service learns of a failing start before the tenant is stopped again.
         Condition::Progressing(why) if has_crashed_in_target(status) => Some(waits.paced(id, (TroubleKind::Waits, why), accepted, now)),
         // Otherwise every sleep would add events to the log.
-        Condition::Progressing(_) if status.intent.sleep.decided != Decided::Awake && now.since(waits.get(id, now).since) < USUAL_STOP => {
-            None
-        }
+        Condition::Progressing(_) if is_routine(status) && now.since(waits.get(id, now).since) < USUAL_STOP => None,
         Condition::Progressing(why) => waits.waiting(id, why, accepted, now),
         Condition::Late(why) => Some(waits.paced(id, (TroubleKind::Blocked, why), accepted, now)),
         Condition::VolumeLost(_) if status.intent.restore.has_unlisted_data => Some((

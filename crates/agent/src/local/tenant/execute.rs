@@ -67,6 +67,7 @@ impl Tenant {
             self.record_received_secrets();
         }
         self.record.receiving = receiving;
+        self.record.later_name = intent.spare.as_ref().filter(|spare| spare.is_taken).map(|_| intent.name.clone());
         self.record.handed_over = handed_over.map(|epoch| (epoch.incarnation.0, epoch.index));
         self.record.class_mark = ClassMark::after_claim(intent, self.record.class_mark().as_ref()).map(|mark| mark.to_string());
         // The record is written before anything else, because it identifies the owner of the folder.

@@ -148,3 +148,14 @@ fn no_decision_starts_a_tenant_that_the_service_has_stopped() {
         assert_eq!(tenant, wanted(1, 1, role));
     }
 }
+
+#[test]
+fn an_order_to_wake_is_answered_when_the_tenant_is_ready() {
+    let mut case = Case::new(true);
+    case.wanted.sleep.order = Some((epoch(7), Order::Wake));
+    case.seen.parts.insert(Part::Workloads, PartSeen::Waits(String::new()));
+    assert_eq!(case.after(30), Decided::Waking);
+    assert_ne!(case.sleeper.report().1, epoch(7));
+    case.seen.parts.insert(Part::Workloads, PartSeen::Ready);
+    assert_eq!((case.after(1), case.sleeper.report().1), (Decided::Awake, epoch(7)));
+}

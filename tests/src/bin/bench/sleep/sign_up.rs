@@ -61,7 +61,7 @@ pub(crate) async fn run(arguments: &[String]) -> Result<Report> {
     })
 }
 
-/// Returns the seconds until the first answer, and purges the tenant.
+/// Returns the seconds until the first answer, and purges the tenant unless it is the first.
 async fn sign_up(clusters: &Clusters, name: &str, version: &str, has_spare: bool) -> Result<f64> {
     let began = Instant::now();
     let placed = clusters.place_sleepy(name, version)?;
@@ -72,7 +72,10 @@ async fn sign_up(clusters: &Clusters, name: &str, version: &str, has_spare: bool
     }
     let took = began.elapsed();
     eprintln!("{name}: answered after {took:.2?}");
-    clusters.run(&["delete", "tenant", name, "--purge"])?;
+    // An entry without any route closes its listener, and needs a second to open it again.
+    if name != "peer-0" {
+        clusters.run(&["delete", "tenant", name, "--purge"])?;
+    }
     // The agent removes only five tenants without an approval.
     let _none_waits = clusters.run(&["allow-removals", "red", "--count", "1"]);
     Ok(took.as_secs_f64())
