@@ -180,11 +180,11 @@ mod tests {
             gates.lock()["acme"].strongest()
         };
         gates.wish("acme", orphan, Some(serves));
-        gates.withdraw(orphan, true);
+        gates.withdraw(orphan, Some(serves));
         assert_eq!(after("source/acme-1", Some(Wish::Hold)), Some(serves));
         assert_eq!(after("source/acme-2", Some(Wish::Hold)), Some(Wish::Hold));
         assert_eq!(after("source/acme-2", None), Some(serves));
-        gates.withdraw(orphan, false);
+        gates.withdraw(orphan, None);
         assert_eq!(after("source/acme-1", Some(Wish::Hold)), Some(Wish::Hold));
     }
 }

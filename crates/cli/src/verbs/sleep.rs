@@ -92,7 +92,7 @@ impl Sleep {
         let (name, state) = (&tenant.name, status::phase_column(tenant));
         if status::shown_phase(tenant) != status::ASLEEP {
             return Err(Failure::failed(format!(
-                "tenant/{name} is {state}: a request, a connection or a Job keeps it awake, or has woken it"
+                "tenant/{name} is {state}: a request, a connection, a Job, a backup or a move keeps it awake, or has woken it"
             ))
             .hint("it falls asleep after its idle time; `sleep.ignore` in its class can leave out requests such as those of monitors"));
         }

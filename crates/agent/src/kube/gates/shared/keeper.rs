@@ -119,7 +119,8 @@ async fn keep_workload(writer: &Writer, board: &Board) {
     loop {
         let (workload, has_pods) = {
             let state = board.lock();
-            (state.workload.clone(), state.has_pods())
+            // Pods that end serve on for a while, which is enough for their successors to start.
+            (state.workload.clone(), state.pods.iter().flatten().any(|(_, pod)| !pod.is_ending))
         };
         if !workload.is_empty() && !(is_applied && has_pods) {
             let applied = async {
@@ -133,7 +134,7 @@ async fn keep_workload(writer: &Writer, board: &Board) {
             is_applied = problem.is_none();
             board.lock().problem = problem;
         }
-        sleep(if workload.is_empty() { PAUSE } else { RETRY_AFTER }).await;
+        sleep(if workload.is_empty() || is_applied && has_pods { CHECK_EVERY / 4 } else { RETRY_AFTER }).await;
     }
 }
 
