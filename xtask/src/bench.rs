@@ -50,10 +50,10 @@ pub(crate) fn run(name: &str, arguments: &[String]) -> Result<bool> {
     if ["backup", "recover"].contains(&name) {
         tools::restic(&Step::open("bench-setup", false)?)?.map_err(anyhow::Error::msg)?;
     }
-    if name == "gate" {
+    if ["gate", "shared-gate"].contains(&name) {
         tools::web_programs(&Step::open("bench-setup", false)?)?.map_err(anyhow::Error::msg)?;
     }
-    if name == "move-live" {
+    if ["move-live", "wake", "sign-up"].contains(&name) {
         anyhow::ensure!(tools::set_up_all()?, "the test bed cannot be set up");
         if arguments.iter().any(|argument| argument.ends_with("redis")) {
             tools::redis(&Step::open("bench-setup", false)?)?.map_err(anyhow::Error::msg)?;

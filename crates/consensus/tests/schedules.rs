@@ -56,7 +56,6 @@ impl Schedule {
             next_id: 0,
             next_member: 4,
             backup: None,
-            spares: None,
         }
     }
 

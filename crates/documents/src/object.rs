@@ -6,6 +6,7 @@ use crate::document::{Kind, POLICY_NAME};
 
 /// An object of any kind, as the server returns it.
 #[derive(Clone, Debug, PartialEq)]
+#[expect(clippy::large_enum_variant, reason = "the kinds that come in thousands are boxed")]
 pub enum Object {
     Policy(v1::Policy),
     Pool(v1::Pool),

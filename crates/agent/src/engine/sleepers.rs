@@ -17,10 +17,12 @@ use crate::schedule::next_run;
 #[derive(Default)]
 pub(super) struct Sleepers(BTreeMap<TenantId, Known>);
 
+type NextRun = Result<Option<Timestamp>, String>;
+
 struct Known {
     sleeper: Sleeper,
     /// The next run of a CronJob in this rendering.
-    next_run: Option<(Arc<Rendered>, Result<Option<Timestamp>, String>)>,
+    next_run: Option<(Arc<Rendered>, NextRun)>,
     /// Why the tenant cannot sleep.
     obstacle: Option<String>,
 }

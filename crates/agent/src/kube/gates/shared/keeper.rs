@@ -122,7 +122,8 @@ async fn keep_workload(writer: &Writer, board: &Board) {
             // Pods that end serve on for a while, which is enough for their successors to start.
             (state.workload.clone(), state.pods.iter().flatten().any(|(_, pod)| !pod.is_ending))
         };
-        if !workload.is_empty() && !(is_applied && has_pods) {
+        let is_kept = is_applied && has_pods;
+        if !workload.is_empty() && !is_kept {
             let applied = async {
                 writer.copy_pull_secret(GATE_NAMESPACE).await?;
                 for object in &workload {
