@@ -1,8 +1,8 @@
 //! Creates, hands out and purges spares.
 
 use super::applier::{Applier, CommandResult};
-use crate::model::spare::{Spare, SpareCommand};
-use crate::model::{Binding, Done, EventKind, Phase, Rejection, Tenant, TenantId, TenantSpec};
+use crate::model::spare::Spare;
+use crate::model::{Binding, Done, EventKind, Phase, Rejection, SpareCommand, Tenant, TenantId, TenantSpec};
 use crate::rules::spare::{fits_instead, is_alike, ready_place};
 use crate::rules::{check_new, check_quota, hostnames};
 

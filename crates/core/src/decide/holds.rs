@@ -9,8 +9,9 @@ use crate::model::group::{GroupCommand, GroupMove};
 use crate::model::plan::PlanCommand;
 use crate::model::rollout::RolloutCommand;
 use crate::model::shared_storage::StorageCommand;
-use crate::model::spare::SpareCommand;
-use crate::model::{Batch, ClusterId, Command, Done, Outcome, Placement, ShardId, Share, Tenant, TenantId, TenantSpec, places};
+use crate::model::{
+    Batch, ClusterId, Command, Done, Outcome, Placement, ShardId, Share, SpareCommand, Tenant, TenantId, TenantSpec, places,
+};
 use crate::state::State;
 
 /// For each command of a log entry: the tenant that the command created and placed, if any.

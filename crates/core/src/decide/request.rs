@@ -11,11 +11,10 @@ use crate::model::plan::{PlanCommand, PlanControl, PlanRequest};
 use crate::model::secret::SecretCommand;
 use crate::model::shared_storage::StorageAsk;
 use crate::model::sleep::SleepCommand;
-use crate::model::spare::SpareCommand;
 use crate::model::{
     Ask, ClusterId, Command, Desired, DrainRequest, FeatureLevel, Incarnation, Kind, Millis, MoveRequest, Name, Phase, Placement, PodSize,
-    PutPolicy, PutPool, Rejection, Request, Requests, Resources, Revision, ShardId, Share, Tenant, TenantSpec, Timestamp, approval, expect,
-    in_use, invalid, place_in,
+    PutPolicy, PutPool, Rejection, Request, Requests, Resources, Revision, ShardId, Share, SpareCommand, Tenant, TenantSpec, Timestamp,
+    approval, expect, in_use, invalid, place_in,
 };
 use crate::rules::migration::{
     check_abort, check_control, check_drain, check_queue_control, check_room_beside_copies, check_stop, drain_request,

@@ -10,10 +10,10 @@ use std::sync::Arc;
 use super::admission::{self, has_room};
 use super::{WorkingCopy, headroom_to_keep};
 use crate::ledger::{Ledger, Refusal, Residents};
-use crate::model::spare::{Spare, SpareCommand, Stock, spare_owner};
+use crate::model::spare::{Spare, Stock, spare_owner};
 use crate::model::{
-    ClusterId, Command, Desired, Millis, Name, Phase, PreferenceTerm, Requests, ShardId, Share, Survive, TaintEffect, Tenant, TenantId,
-    TenantSpec, Timestamp, places,
+    ClusterId, Command, Desired, Millis, Name, Phase, PreferenceTerm, Requests, ShardId, Share, SpareCommand, Survive, TaintEffect, Tenant,
+    TenantId, TenantSpec, Timestamp, places,
 };
 use crate::rules::migration::check_movable;
 use crate::rules::rollout::check_no_rollout;
@@ -35,19 +35,6 @@ const PURGE_WITHIN: Millis = Millis::from_secs(120);
 const MAX_EXAMINED: usize = 1000;
 /// The maximum number of places that are checked for a new tenant. Each check copies a part of the ledger.
 const MAX_CHECKED: usize = 64;
-
-/// What the leader remembers about spares.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Spares {
-    /// Spares for which a `Take` or a `Purge` is in flight.
-    pub(super) claimed: BTreeSet<TenantId>,
-    /// The number of `Create` commands in flight.
-    pub(super) creating: u32,
-    /// The last new tenant that found no room, and whose caller did not let it wait.
-    pub(super) refused: Option<TenantSpec>,
-    next_pass: Timestamp,
-    next_refill: Timestamp,
-}
 
 impl WorkingCopy {
     /// Chooses a spare for a new tenant, and claims it. Its cluster must be as good as `usual`, the cluster that the tenant gets otherwise,

@@ -6,7 +6,6 @@ use super::capacity::Renting;
 use super::clean_up::DueCleanUps;
 use super::moves::Moves;
 use super::soak_reports::SoakReports;
-use super::spares::Spares;
 use super::waiting::Waiting;
 use crate::ledger::{Ledger, PlacedTenants};
 use crate::model::{
@@ -42,6 +41,19 @@ pub struct WorkingCopy {
     /// Moving tenants for which a `StepMigration` is in flight.
     pub(super) stepping: BTreeSet<TenantId>,
     pub(super) clean_ups: DueCleanUps,
+}
+
+/// What the leader remembers about spares.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Spares {
+    /// Spares for which a `Take` or a `Purge` is in flight.
+    pub(super) claimed: BTreeSet<TenantId>,
+    /// The number of `Create` commands in flight.
+    pub(super) creating: u32,
+    /// The last new tenant that found no room, and whose caller did not let it wait.
+    pub(super) refused: Option<TenantSpec>,
+    pub(super) next_pass: Timestamp,
+    pub(super) next_refill: Timestamp,
 }
 
 /// The leader's decision about a request.

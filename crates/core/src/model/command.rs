@@ -276,7 +276,18 @@ pub enum Command {
     Backup(Box<super::backup::BackupCommand>),
     /// This command and the next require [`FeatureLevel::SLEEP`].
     Sleep(super::sleep::SleepCommand),
-    Spare(super::spare::SpareCommand),
+    Spare(SpareCommand),
+}
+
+/// A command about spares.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SpareCommand {
+    /// Create a spare.
+    Create { spec: Box<TenantSpec>, placement: Placement },
+    /// Give a spare the spec of a new tenant, with resolved requests. Its uid and place stay.
+    Take { id: TenantId, spec: Box<TenantSpec> },
+    /// Delete a spare with its volumes, unless it has been taken.
+    Purge { id: TenantId },
 }
 
 impl Command {

@@ -62,7 +62,7 @@ pub use cluster::{
     Capacity, Cluster, ClusterSpec, ClusterState, DEFAULT_HIGH_WATER, DEFAULT_SHARD_CAP, DEFAULT_TENANT_CAP, Drain, GrowthRoom,
     MAX_NODE_SIZES, NodeSize,
 };
-pub use command::{Batch, Command, Envelope};
+pub use command::{Batch, Command, Envelope, SpareCommand};
 pub use constraint::{
     AffinityKind, AffinityTarget, AffinityTerm, Constraints, Operator, OwnerLimit, OwnerLimitScope, Preference, PreferenceTerm,
     Requirement, Taint, TaintEffect, Toleration, TopologyKey, limits,

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Name, Owner, Placement, TenantId, TenantSpec};
+use super::{Name, Owner};
 
 /// The owner of all spares. No other tenant may have it.
 pub const SPARE_OWNER: &str = "roadstead:spares";
@@ -55,17 +55,6 @@ impl From<Spare> for Stored {
     fn from(Spare { first_name, is_taken }: Spare) -> Self {
         Self::V1 { first_name, is_taken }
     }
-}
-
-/// A command about spares.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum SpareCommand {
-    /// Create a spare.
-    Create { spec: Box<TenantSpec>, placement: Placement },
-    /// Give a spare the spec of a new tenant, with resolved requests. Its uid and place stay.
-    Take { id: TenantId, spec: Box<TenantSpec> },
-    /// Delete a spare with its volumes, unless it has been taken.
-    Purge { id: TenantId },
 }
 
 /// Marks a class version that a caller has deleted while only spares used it.

@@ -34,6 +34,7 @@ pub mod routes;
 pub mod secret;
 pub mod backup;
 pub mod sleep;
+mod sleep_level;
 pub mod spare;
 mod backup_policy;
 

@@ -48,7 +48,7 @@ pub(crate) fn check_pool(state: &State, PutPool { spec, egress, cloud, .. }: Put
     if !(1..=FULL_SHARE).contains(&spec.sleep_share) {
         return Err(invalid("spec.sleep_share", format!("must be from 1 to {FULL_SHARE}")));
     }
-    super::sleep::check_supported(state, "spec.sleep_share", spec.sleep_share != FULL_SHARE)?;
+    super::sleep_level::check_supported(state, "spec.sleep_share", spec.sleep_share != FULL_SHARE)?;
     cloud.map_or(Ok(()), |cloud| check_cloud(state, spec, cloud))?;
     egress.map_or(Ok(()), |egress| check_egress(state, egress))
 }

@@ -1,10 +1,9 @@
 //! Which reports and orders about sleep count, and which share a pool should have.
 
+use super::sleep_level::check_supported;
 use super::{check_not_restoring, find_tenant};
 use crate::model::sleep::{Activity, FULL_SHARE, MAX_REPORTED, Order, SeenSleep, ShareAdvice, SleepIntent};
-use crate::model::{
-    ClusterId, Desired, FeatureLevel, Kind, Name, Phase, Rejection, Resource, Role, Tenant, amount, in_use, invalid, place_in,
-};
+use crate::model::{ClusterId, Desired, Kind, Name, Phase, Rejection, Resource, Role, Tenant, amount, in_use, invalid, place_in};
 use crate::state::State;
 
 /// The recommended share lies this many standard deviations above the peak. Even at the peak, a cluster then lacks room about once in 700
@@ -12,14 +11,6 @@ use crate::state::State;
 const DEVIATIONS: u64 = 3;
 /// The lowest peak that a recommendation assumes, in thousandths. Without any wake, the margin would be zero.
 const MIN_PEAK_PERMILLE: u32 = 10;
-
-pub(crate) fn check_supported(state: &State, field: &str, is_used: bool) -> Result<(), Rejection> {
-    if is_used && state.level() < FeatureLevel::SLEEP {
-        Err(invalid(field, "needs newer replicas: upgrade all of them first"))
-    } else {
-        Ok(())
-    }
-}
 
 pub(crate) fn check_report(tenants: &[SeenSleep]) -> Result<(), Rejection> {
     if tenants.len() > MAX_REPORTED { Err(invalid("sleep", format!("may have at most {MAX_REPORTED} items"))) } else { Ok(()) }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::group::refusal_beside_moves;
 use super::rollout::{has_failed, has_trouble};
-use super::sleep::check_supported;
+use super::sleep_level::check_supported;
 use crate::ledger::{Ledger, Refusal, Residents};
 use crate::model::spare::{MAX_SPARES, Per, Stock};
 use crate::model::{

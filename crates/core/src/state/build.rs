@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::requests::LoadedRequests;
-use super::sleep::group_of;
+use super::sleeper_sums::group_of;
 use super::tenants::{Collected, Loaded};
 use super::{Job, Packed, State};
 use crate::codec::CodecError;

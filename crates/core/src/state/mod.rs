@@ -6,7 +6,7 @@
 //! Modules in reading order:
 //!
 //! - Stored data: `store`, `tenants`, `history`, `by_hostname` and `packed` (tenants and their indexes), `facts` (reading parts of a packed
-//!   tenant), `fleet` (clusters and pools), `classes`, `records` (small maps), `requests` (request ids), `principals`.
+//!   tenant), `fleet` (clusters and pools), `classes`, `records` (small maps), `requests` (request ids), `principals`, `sleeper_sums`.
 //! - Queries of other modules and crates: `read`, `rollouts`, `plans`, `groups`, `secrets`, `sleep`, `capacity`.
 //! - The whole state: `snapshot`, `build` (from a snapshot), `restore` (from a backup), `check` (invariants).
 //! - The types of the maps: `digest`, `digest_map`, `record_map`, `sorted`.
@@ -29,6 +29,7 @@ mod groups;
 mod secrets;
 mod backups;
 mod sleep;
+mod sleeper_sums;
 mod capacity;
 mod snapshot;
 mod build;

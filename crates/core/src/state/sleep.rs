@@ -1,50 +1,10 @@
 //! Sleep records, and what is derived from them: the sums of each cluster's sleepers, and its credit in the ledger.
 
-use imbl::OrdMap;
-
+use super::sleeper_sums::{SleeperSums, group_of};
 use super::{Packed, State};
 use crate::model::sleep::{FULL_SHARE, Sleep, Sleepers, Tally};
 use crate::model::spare::spare_owner;
-use crate::model::{ClusterId, Desired, Name, Phase, Place, Resources, Share, Tenant, TenantId, places};
-
-/// The sums of one cluster.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Sums {
-    /// Tenants that run here, or would.
-    served: Sleepers,
-    /// Moving tenants that another cluster serves. They count in full here too, so they also earn credit.
-    visiting: Sleepers,
-}
-
-/// The sums of the clusters that have sleepers.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct SleeperSums(OrdMap<ClusterId, Sums>);
-
-/// Selects the tally in which a tenant counts.
-type Group = fn(&mut Sleepers) -> &mut Tally;
-
-pub(super) fn group_of(desired: Desired, record: Option<&Sleep>) -> Option<Group> {
-    Some(match (desired, record) {
-        (Desired::Hibernated | Desired::Archived, _) => |all| &mut all.hibernated,
-        (Desired::Running, Some(Sleep { is_asleep: true, .. })) => |all| &mut all.asleep,
-        (Desired::Running, Some(_)) => |all| &mut all.awake,
-        (Desired::Running, None) => return None,
-    })
-}
-
-impl SleeperSums {
-    /// Adds a tenant with [`Tally::plus`], or removes it with [`Tally::minus`].
-    pub(super) fn count(&mut self, group: Group, phase: &Phase, places: &[Place], total: Resources, change: fn(Tally, Tally) -> Tally) {
-        for Place { binding, .. } in places.iter().filter(|place| place.share == Share::Full) {
-            let sums = self.0.entry(binding.cluster).or_default();
-            let tally = group(if phase.binding() == Some(*binding) { &mut sums.served } else { &mut sums.visiting });
-            *tally = change(*tally, Tally::of(total));
-            if *sums == Sums::default() {
-                self.0.remove(&binding.cluster);
-            }
-        }
-    }
-}
+use crate::model::{ClusterId, Desired, Name, Phase, Resources, Share, Tenant, TenantId, places};
 
 impl State {
     /// The record of a tenant whose agent has reported that it may sleep. A deleted tenant keeps it until the tenant is reported as stopped.

@@ -12,7 +12,7 @@ use super::history::History;
 use super::principals::Principals;
 use super::records::Records;
 use super::requests::Requests;
-use super::sleep::SleeperSums;
+use super::sleeper_sums::SleeperSums;
 use super::tenants::Tenants;
 use crate::ledger::Ledger;
 use crate::model::migration::{Migration, Stage};

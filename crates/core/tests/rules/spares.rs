@@ -75,7 +75,7 @@ fn the_command_of_an_earlier_leader_neither_takes_nor_purges_a_taken_spare() {
     let mut fleet = stocked_fleet(5, 1);
     let late = fleet.clone().proposed(place(customer("late"))).command;
     fleet.must(place(customer("a")));
-    let purge = Command::Spare(roadstead_core::model::spare::SpareCommand::Purge { id: fleet.tenant("a").id });
+    let purge = Command::Spare(roadstead_core::model::SpareCommand::Purge { id: fleet.tenant("a").id });
     assert_eq!([late, purge].map(|command| fleet.command(command)), [const { Outcome::Rejected(Rejection::Stale) }; 2]);
 }
 

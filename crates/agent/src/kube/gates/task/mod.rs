@@ -11,7 +11,7 @@ mod sharing;
 use std::sync::Arc;
 use std::time::Duration;
 
-use roadstead_class::{GatePlan, Manifest};
+use roadstead_class::{GatePlan, Manifest, Rendered};
 use roadstead_core::model::Role;
 use roadstead_core::reconcile::GateJob;
 use roadstead_gate::{Call, Order, PortRules, Probe, Sleep, Status};
@@ -20,7 +20,6 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
-use self::sharing::Sharing;
 use super::control::Control;
 use super::objects::Start;
 use super::shared::SharedGate;
@@ -93,6 +92,25 @@ struct Known {
     /// The UID and the restarts of the pod that was last connected, and how often that has changed.
     pod: Option<(Box<str>, u32)>,
     ends: u32,
+}
+
+/// What the task knows of the tenant's way through the shared gate.
+#[derive(Default)]
+struct Sharing {
+    /// Whether the tenant sleeps, or has not started since.
+    is_dormant: bool,
+    partly_started: Option<Instant>,
+    /// The rendering for which the policies and origins exist, and since when.
+    prepared: Option<(Arc<Rendered>, Instant)>,
+    /// Since when the slices have waited for a request through the entry, and when they were last withdrawn for lack of one.
+    unproved: Option<Instant>,
+    refuted: Option<Instant>,
+    probed: Option<Instant>,
+    /// Since when all Services lead to the gate, and since when none does.
+    entered: Option<Instant>,
+    left: Option<Instant>,
+    /// Since when the gate should see the tenant's clients, and does not.
+    unready: Option<Instant>,
 }
 
 impl Task {

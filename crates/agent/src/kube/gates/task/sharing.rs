@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use roadstead_class::{GATE_LABEL, GATE_ORIGIN, GatePlan, Rendered, SHARED_GATE, SharedPort};
+use roadstead_class::{GATE_LABEL, GATE_ORIGIN, GatePlan, SHARED_GATE, SharedPort};
 use roadstead_core::model::migration::GateState;
 use roadstead_core::model::{Role, TenantId};
 use roadstead_core::reconcile::GateJob;
@@ -29,25 +29,6 @@ const SPREADS_WITHIN: Duration = Duration::from_secs(2);
 const PROOF: (Duration, Duration) = (Duration::from_secs(20), Duration::from_secs(1800));
 /// The annotation of the tenant's policy with a digest of all objects that the gate needs. It is written last.
 const PREPARED: &str = "roadstead.dev/prepared";
-
-/// What the task knows of the tenant's way through the shared gate.
-#[derive(Default)]
-pub(super) struct Sharing {
-    /// Whether the tenant sleeps, or has not started since.
-    pub(super) is_dormant: bool,
-    partly_started: Option<Instant>,
-    /// The rendering for which the policies and origins exist, and since when.
-    prepared: Option<(Arc<Rendered>, Instant)>,
-    /// Since when the slices have waited for a request through the entry, and when they were last withdrawn for lack of one.
-    unproved: Option<Instant>,
-    refuted: Option<Instant>,
-    probed: Option<Instant>,
-    /// Since when all Services lead to the gate, and since when none does.
-    entered: Option<Instant>,
-    left: Option<Instant>,
-    /// Since when the gate should see the tenant's clients, and does not.
-    unready: Option<Instant>,
-}
 
 impl Task {
     pub(super) fn follow_start(&mut self, work: &TenantWork<'_>, wish: &Wish) {
