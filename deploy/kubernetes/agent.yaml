@@ -17,6 +17,15 @@ metadata:
   name: roadstead-agent
   namespace: roadstead-system
 ---
+apiVersion: v1
+kind: Namespace
+metadata:
+  labels:
+    app.kubernetes.io/name: roadstead-agent
+    app.kubernetes.io/part-of: roadstead
+    pod-security.kubernetes.io/enforce: restricted
+  name: roadstead-gates
+---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -60,6 +69,17 @@ spec:
       - CONNECT
       resources:
       - rolebindings
+    - apiGroups:
+      - discovery.k8s.io
+      apiVersions:
+      - "*"
+      operations:
+      - CREATE
+      - UPDATE
+      - DELETE
+      - CONNECT
+      resources:
+      - endpointslices
   validations:
   - expression: "!variables.isNamespace || !has(request.subResource) || request.subResource == ''"
     message: "The agent may not change finalizers or the status of namespaces: `kubectl describe namespace` shows why the namespace is not deleted."
@@ -84,6 +104,14 @@ spec:
       request.resource.resource != 'rolebindings' || request.operation == 'DELETE' || object.roleRef.kind ==
       'Role'
     message: "The agent binds Roles of the tenant's own namespace only, not ClusterRoles: add a Role to the class."
+    reason: Forbidden
+  - expression: >-
+      request.resource.resource != 'endpointslices' ||
+      (request.name.matches('-roadstead-ipv[46]$') && (request.operation == 'DELETE' || (object.ports.all(p, p.port
+      >= 20000 && p.port < 30000) && (!has(object.endpoints) || object.endpoints == null
+      || object.endpoints.all(e, has(e.targetRef) && e.targetRef.namespace ==
+      'roadstead-gates')))))
+    message: "The agent writes only the EndpointSlices that lead to the shared gate: create other slices with another account."
     reason: Forbidden
   variables:
   - expression: request.resource.group == '' && request.resource.resource == 'namespaces'
@@ -168,7 +196,7 @@ spec:
   - expression: >-
       namespaceObject == null || (request.namespace == 'roadstead-system' &&
       request.resource.resource in ['leases', 'configmaps']) || variables.isOwnCertificate ||
-      variables.isOwnKey || variables.isOwnProbe
+      variables.isOwnKey || variables.isOwnProbe || variables.isOfSharedGate
     message: "This namespace is no tenant's: the agent writes in namespaces with the label roadstead.dev/tenant only. Write the object with another account."
     reason: Forbidden
   variables:
@@ -191,6 +219,14 @@ spec:
       !object.spec.automountServiceAccountToken && object.spec.containers.all(c, !has(c.env) &&
       !has(c.envFrom)) && !has(object.spec.initContainers)))
     name: isOwnProbe
+  - expression: >-
+      request.namespace == 'roadstead-gates' && (request.resource.resource in
+      ['deployments', 'poddisruptionbudgets', 'networkpolicies'] || (request.resource.resource
+      == 'pods' && request.operation == 'CONNECT' && request.subResource ==
+      'portforward') || (request.resource.resource == 'secrets' && request.operation != 'DELETE'
+      && request.name == 'roadstead-pull' && object.type ==
+      'kubernetes.io/dockerconfigjson'))
+    name: isOfSharedGate
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
@@ -311,6 +347,7 @@ metadata:
       jobs, cronjobs of batch: workloads of classes
       poddisruptionbudgets of policy: for workloads with two or more replicas
       pods/portforward: orders for the gates that hold tenants' requests
+      endpointslices of discovery.k8s.io: leading sleepers' Services to their gate; naming the addresses that a move does not copy
       horizontalpodautoscalers of autoscaling: removal of autoscalers, which would start stopped workloads again
       ingresses of networking.k8s.io: tenants' hostnames
       httproutes of gateway.networking.k8s.io: removal of routes from an earlier setting
@@ -479,6 +516,17 @@ rules:
   verbs:
   - get
   - create
+- apiGroups:
+  - discovery.k8s.io
+  resources:
+  - endpointslices
+  verbs:
+  - get
+  - list
+  - watch
+  - create
+  - patch
+  - delete
 - apiGroups:
   - autoscaling
   resources:

@@ -13,7 +13,7 @@ const WEB: &str = "{apiVersion: apps/v1, kind: Deployment, metadata: {name: web}
                    {metadata: {labels: {app: web}}, spec: {containers: [{name: web, image: web, FIELDS}]}}}}";
 const JOB: &str = "{apiVersion: batch/v1, kind: Job, metadata: {name: greet}, spec: {template: {spec: {restartPolicy: Never, \
                    containers: [{name: greet, image: web, args: ['{{ tenant.name }}']}]}}}}";
-const MAP: &str = "{apiVersion: v1, kind: ConfigMap, metadata: {name: site, annotations: {roadstead.dev/on-change: none}}, \
+const MAP: &str = "{apiVersion: v1, kind: ConfigMap, metadata: {name: site, annotations: {roadstead.dev/on-change: ignore}}, \
                    data: {hosts: \"{{ hostnames | join(',') }} \"}}";
 
 fn with_ports(ports: &str, open: &Value) -> Rendered {
@@ -66,7 +66,7 @@ fn the_idle_time_of_a_tenant_replaces_that_of_its_class_and_changes_no_object() 
 
 #[test]
 fn each_port_of_the_shared_gate_admits_only_its_own_clients() {
-    let open = json!([{"service": "web", "port": 25, "from": ["198.51.100.0/24"]}]);
+    let open = json!([{"service": "web", "port": 25, "from": {"cidrs": ["198.51.100.0/24"]}}]);
     let rendered = with_ports("{name: web, port: 80}, {name: mail, port: 25}, {name: metrics, port: 9100}", &open);
     let ports = rendered.gate.unwrap().unwrap().shared.unwrap();
     assert_eq!(Vec::from_iter(ports.iter().map(|port| port.carries)), [Carries::Requests, Carries::Connections, Carries::Other]);
@@ -79,7 +79,7 @@ fn each_port_of_the_shared_gate_admits_only_its_own_clients() {
 fn a_tenant_with_clients_that_no_gate_sees_cannot_sleep() {
     let service =
         "{apiVersion: v1, kind: Service, metadata: {name: dns}, spec: {selector: {app: web}, ports: [{port: 53, protocol: UDP}]}}";
-    let open = json!([{"service": "dns", "port": 53, "protocol": "UDP", "from": ["0.0.0.0/0"]}]);
+    let open = json!([{"service": "dns", "port": 53, "protocol": "UDP", "from": "anywhere"}]);
     let ports = format!("{{port: 80}}]}}}}\n---\n{}", service.trim_end_matches("]}}"));
     assert_eq!(
         with_ports(&ports, &open).gate.unwrap().unwrap().shared.unwrap_err(),
@@ -100,7 +100,7 @@ fn spares_are_refused_unless_each_pod_that_knows_its_tenant_is_personalised() {
 fn spares_are_refused_if_a_pod_would_keep_the_settings_of_the_spare() {
     let reader = WEB.replace("FIELDS", "envFrom: [{configMapRef: {name: site}}]");
     assert!(refusals(&with_spares(&["Deployment/web"], &[MAP, &reader])).contains("would not notice that the hostnames"));
-    assert_eq!(refusals(&with_spares(&["Deployment/web"], &[&MAP.replace("none", "restart"), &reader])), "");
+    assert_eq!(refusals(&with_spares(&["Deployment/web"], &[&MAP.replace("ignore", "restart"), &reader])), "");
 }
 
 #[test]
