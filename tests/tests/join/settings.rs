@@ -20,7 +20,13 @@ async fn joining_again_keeps_settings_that_are_not_given() -> Result<()> {
     ensure!(output.contains("are unchanged. To compute them from the classes") && output.contains("dbs.db.example.com"), "{output}");
     let after = ready.written().await?;
     ensure!((&after.0, &after.2) == (&container, &policy), "{after:?} instead of {container} and {policy}");
-    let lost: Vec<&Value> = rules.iter().filter(|rule| !after.1.contains(rule)).collect();
+    // A rule may be left out if another one has all its verbs.
+    let covers = |kept: &Value, rule: &Value| {
+        let verbs = |rule: &Value| rule["verbs"].as_array().cloned().unwrap_or_default();
+        ["apiGroups", "resources", "resourceNames"].iter().all(|field| kept[field] == rule[field])
+            && verbs(rule).iter().all(|verb| verbs(kept).contains(verb))
+    };
+    let lost: Vec<&Value> = rules.iter().filter(|rule| !after.1.iter().any(|kept| covers(kept, rule))).collect();
     ensure!(lost.is_empty(), "the agent has lost permissions: {lost:?}");
     let output = ready.join_again(&[])?;
     ensure!(ready.written().await? == after, "joining a third time has changed something: {output}");
