@@ -67,7 +67,8 @@ pub fn suggest<'a>(parent: &'a Command, word: &str) -> Option<&'a str> {
         commands.iter().copied().find(|name| parent.find_subcommand(name).is_some())
     };
     let is_like = |words: &[&str]| closest_name(word, words.iter().copied()).is_some();
-    let may_read = is_like(&READING) || is_like(&LISTS.0) || is_like(&DETAILS.0);
+    // Any two letters may be a mistyped `ls`.
+    let may_read = word.len() <= 2 || is_like(&READING) || is_like(&LISTS.0) || is_like(&DETAILS.0);
     let found = synonym(&|words| words.contains(&word))
         .or_else(|| closest(|command| READING.contains(&command.get_name()) || command.has_subcommands()))
         .or_else(|| if may_read { synonym(&is_like) } else { closest(|_| true) })?;
