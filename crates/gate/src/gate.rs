@@ -72,7 +72,7 @@ impl State {
 /// What several gates share.
 #[derive(Clone, Debug, Default)]
 pub struct Surroundings {
-    /// Is told when a sleeping tenant gets a request.
+    /// Receives a signal when a sleeping tenant gets a request.
     pub requested: watch::Sender<()>,
     /// One permit for each byte of the held requests of all gates.
     pub(crate) memory: Option<Arc<Semaphore>>,
