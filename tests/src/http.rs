@@ -30,10 +30,20 @@ pub async fn send_for(host: &str, address: SocketAddr, method: &str, path: &str,
     let mut stream = TcpStream::connect(address).await.with_context(|| format!("nothing listens on {address}"))?;
     let request = format!("{method} {path} HTTP/1.0\r\nHost: {host}\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{body}", body.len());
     stream.write_all(request.as_bytes()).await.context("failed to send a request")?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await.context("failed to read an answer")?;
+    let mut answer = Vec::new();
+    // After an answer of its own, Envoy waits a second before it closes the connection.
+    while !is_complete(&answer) && stream.read_buf(&mut answer).await.context("failed to read an answer")? > 0 {}
+    let answer = String::from_utf8(answer).context("an answer is not text")?;
     let (head, body) = answer.split_once("\r\n\r\n").context("an answer has no body")?;
     let status = head.split_whitespace().nth(1).unwrap_or_default();
     ensure!(status == "200", "{path} answers {status}: {body}");
     Ok(body.to_owned())
+}
+
+/// Whether an answer has as many bytes as its header `Content-Length` announces.
+fn is_complete(answer: &[u8]) -> bool {
+    let Some(end) = answer.windows(4).position(|bytes| bytes == b"\r\n\r\n") else { return false };
+    let head = String::from_utf8_lossy(&answer[..end]).to_ascii_lowercase();
+    let length = head.lines().find_map(|line| line.strip_prefix("content-length:")?.trim().parse::<usize>().ok());
+    length.is_some_and(|length| answer.len() >= end + 4 + length)
 }

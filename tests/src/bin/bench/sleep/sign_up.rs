@@ -72,7 +72,7 @@ async fn sign_up(clusters: &Clusters, name: &str, version: &str, has_spare: bool
     }
     let took = began.elapsed();
     eprintln!("{name}: answered after {took:.2?}");
-    // An entry without any route closes its listener, and needs a second to open it again.
+    // A provider's entry always has a route, and so an open listener.
     if name != "peer-0" {
         clusters.run(&["delete", "tenant", name, "--purge"])?;
     }
