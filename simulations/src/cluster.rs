@@ -253,7 +253,7 @@ impl Cluster {
         namespace.accept(intent)?;
         let later = |rng: &mut Rng, longest: Micros| now + rng.between(1_000, longest);
         match &call.action {
-            Action::Claim | Action::SettleDisks | Action::DeleteVolumes => {}
+            Action::Claim | Action::SettleDisks | Action::DeleteVolumes | Action::Personalise => {}
             Action::Put(part) => {
                 let slow = if *part == Part::Workloads { 900_000 } else { 20_000 };
                 let earliest = if *part == Part::Workloads && intent.version == fleet::BROKEN_VERSION { self.broken_until } else { 0 };

@@ -9,6 +9,7 @@
 //! - [`mover_pod`]: the program that copies volumes in a Kubernetes cluster;
 //! - `diff`: the answer to `roadstead diff`;
 //! - `given_secrets`: the rules for secrets that callers give to tenants;
+//! - `personalised`: which commands have personalised a tenant;
 //! - [`engine`]: the main loop;
 //! - [`local`]: a cluster of folders and processes, for `roadstead dev`;
 //! - `backoff` and `watch_stream`: watches of Kubernetes objects that restart after each failure;
@@ -34,6 +35,7 @@ mod long_requests;
 mod notices;
 mod schedule;
 mod given_secrets;
+mod personalised;
 pub mod engine;
 pub mod local;
 mod backoff;

@@ -212,10 +212,12 @@ impl Class {
         self.volumes.iter().map(|volume| &volume.name).filter(|name| self.volume_settings(name).volume_mode == VolumeMode::Block)
     }
 
-    /// Whether stopping a tenant runs commands in its pods, for which an agent needs an additional right.
+    /// Whether the class runs commands in a tenant's pods, for which an agent needs an additional right.
     #[must_use]
     pub fn runs_commands(&self) -> bool {
-        self.template.backup_hook.is_some() || self.template.stop_steps.iter().any(|step| matches!(step, StopStep::Exec(_)))
+        self.template.backup_hook.is_some()
+            || !self.template.personal_commands.is_empty()
+            || self.template.stop_steps.iter().any(|step| matches!(step, StopStep::Exec(_)))
     }
 }
 

@@ -16,6 +16,8 @@ const SAFE_FILTERS: [&str; 3] = ["int", "length", "urlencode"];
 const FREE_TEXT: &str = "a;$(b)";
 
 const IN_SCRIPT: &str = "is part of a shell's script, so a tenant can run commands: pass it in `env`, and write \"$NAME\" in the script";
+const IN_COMMAND: &str =
+    "is part of a shell's script, so a tenant can run commands: pass it as an argument, and write \"$1\" in the script";
 const IN_NAME: &str = "lets a tenant claim a name of another owner: use `hostnames`, which the service checks, or `tenant.name`";
 
 pub(crate) fn warnings(class: &Class, findings: &mut Findings) {
@@ -26,6 +28,11 @@ pub(crate) fn warnings(class: &Class, findings: &mut Findings) {
             for expression in texts.into_iter().filter_map(|text| free_expression(class, text)) {
                 findings.add("spec.manifests", format!("{}: {{{{{expression}}}}} {problem}", named(object)));
             }
+        }
+    }
+    for command in &class.template.personal_commands {
+        if let Some(expression) = script(command.run.iter().map(String::as_str)).and_then(|text| free_expression(class, text)) {
+            findings.add("spec.personalise", format!("{{{{{expression}}}}} {IN_COMMAND}"));
         }
     }
     for (name, process) in &class.template.local {

@@ -117,6 +117,14 @@ pub struct Exec {
     pub undo: Vec<String>,
 }
 
+impl Exec {
+    /// Identifies the command with its workload and arguments. Agents record it, so it must never change.
+    #[must_use]
+    pub fn key(&self) -> String {
+        blake3::hash(serde_json::json!([self.target, self.run]).to_string().as_bytes()).to_hex()[..16].to_owned()
+    }
+}
+
 /// Fields that make an operator end the pods of a custom resource. They are removed when the tenant starts.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -298,6 +306,10 @@ pub struct Rendered {
     pub stop_steps: Vec<StopStep>,
     /// The command that makes the files of the running tenant usable for a backup.
     pub backup_hook: Option<Exec>,
+    /// The names of the Jobs that personalise the tenant. They are among the `ready_conditions`, so they are not part of the digest.
+    pub personal_jobs: Vec<String>,
+    /// The commands that personalise the tenant, in their order. Each runs once, when the workloads are ready.
+    pub personal_commands: Vec<Exec>,
     /// Maximum time for all stop steps together.
     pub stop_within: Option<Millis>,
     /// The longest time that the last copy of a move may take. This limit changes no object, so it is not part of the digest.

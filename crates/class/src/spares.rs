@@ -24,19 +24,21 @@ const WITHOUT: &str = "or remove `spares`";
 type Personal = BTreeSet<&'static str>;
 
 pub(crate) fn check(class: &Class, findings: &mut Findings) {
-    if !class.has_spares && class.template.personalised.is_empty() {
+    if !class.has_spares && class.template.personalised.is_empty() && class.template.personal_commands.is_empty() {
         return;
     }
     let is_process =
         |object: &str| object.split_once('/').is_some_and(|(kind, name)| scales(kind) && class.template.local.contains_key(name));
     let rendered = rendered(class, &json!({}));
     let objects = || rendered.iter().flat_map(|rendered| rendered.part(Part::Workloads)).zip(&class.objects);
-    for (index, object) in class.template.personalised.iter().enumerate().filter(|(_, object)| rendered.is_ok() && !is_process(object)) {
-        match objects().find(|(it, _)| it.id.to_string() == *object) {
-            Some((it, _)) if runs_pods(&it.id) => {}
-            Some(_) => findings.add(format!("spec.personalise[{index}]"), format!("{object} runs no pods: name a workload or a Job")),
-            None => findings.add(format!("spec.personalise[{index}]"), format!("{object} does not exist in the manifests")),
-        }
+    let named = class.template.personalised.iter().chain(class.template.personal_commands.iter().map(|command| &command.target));
+    for object in named.filter(|object| rendered.is_ok() && !is_process(object)) {
+        let problem = match objects().find(|(it, _)| it.id.to_string() == *object) {
+            Some((it, _)) if runs_pods(&it.id) => continue,
+            Some(_) => "runs no pods: name a workload or a Job",
+            None => "does not exist in the manifests",
+        };
+        findings.add("spec.personalise", format!("{object} {problem}"));
     }
     if !class.has_spares {
         return;

@@ -102,6 +102,8 @@ pub(crate) struct Template {
     pub(crate) sleep: SleepSettings,
     /// The workloads that are updated when a spare is taken, and the Jobs that run only then.
     pub(crate) personalised: Vec<String>,
+    /// The commands of `personalise`. Their arguments may contain expressions.
+    pub(crate) personal_commands: Vec<Exec>,
 }
 
 #[derive(Default, Deserialize)]
@@ -193,7 +195,7 @@ impl Template {
                 "quiesce" => template.quiesce(&field, value, findings),
                 "local" => template.local(&field, value, findings),
                 "sleep" => template.sleep = sleep::parse(&field, value, findings),
-                "personalise" => template.personalised = each(&field, value, findings, personalised),
+                "personalise" => template.personalise(&field, value, findings),
                 _ => findings.add(field, "is an unknown field"),
             }
         }
@@ -231,6 +233,15 @@ impl Template {
             Some(StopStep::Exec(exec)) if exec.undo.is_empty() => self.backup_hook = Some(exec),
             Some(_) => findings.add(field, "must be an `exec` without `undo`: the command ends its effect when its input ends"),
             None => {}
+        }
+    }
+
+    fn personalise(&mut self, field: &str, value: Value, findings: &mut Findings) {
+        for entry in each(field, value, findings, personalised) {
+            match entry {
+                Personalised::Object(object) => self.personalised.push(object),
+                Personalised::Command(command) => self.personal_commands.push(command),
+            }
         }
     }
 
@@ -274,12 +285,24 @@ fn egress(field: &str, value: Value, findings: &mut Findings) -> Option<Egress> 
     Some(Egress { cidr, ports: doc.ports, protocol: doc.protocol })
 }
 
-fn personalised(field: &str, value: Value, findings: &mut Findings) -> Option<String> {
-    let object = value.as_str().filter(|text| is_object(text));
-    if object.is_none() {
-        findings.add(field, "must name a workload or a Job, as in Deployment/web");
+enum Personalised {
+    Object(String),
+    Command(Exec),
+}
+
+fn personalised(field: &str, value: Value, findings: &mut Findings) -> Option<Personalised> {
+    let entry = match value {
+        Value::String(object) => is_object(&object).then_some(Personalised::Object(object)),
+        value if value.get("exec").is_some() => match step(field, value, findings)? {
+            StopStep::Exec(exec) if exec.undo.is_empty() => Some(Personalised::Command(exec)),
+            StopStep::Exec(_) | StopStep::Scale(_) | StopStep::Patch(_) => None,
+        },
+        _ => None,
+    };
+    if entry.is_none() {
+        findings.add(field, "must name a workload or a Job, as in Deployment/web, or be an `exec` without `undo`");
     }
-    object.map(str::to_owned)
+    entry
 }
 
 fn ceded(field: &str, value: Value, findings: &mut Findings) -> Option<CededField> {

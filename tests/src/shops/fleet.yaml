@@ -46,3 +46,13 @@ spec:
   volumes: [{name: data, size: 256Mi}]
   network: {expose: {service: web, port: 80, timeout: 75s}}
   manifests: [manifests/service.yaml, manifests/sqlite.yaml]
+---
+# Clusters that join get the right to run commands only if a class has one.
+apiVersion: roadstead.dev/v1
+kind: Class
+metadata: {name: with-command}
+spec:
+  version: 1.0.0
+  requests: {cpu: 10m, memory: 16Mi, pods: 1, largestPod: {cpu: 10m, memory: 16Mi}}
+  personalise: [{exec: {in: Deployment/main, run: ["true"]}}]
+  local: {main: {run: [sleep, "1000"]}}

@@ -11,4 +11,13 @@ spec:
   manifests: [manifests/postgres.yaml, manifests/service.yaml, manifests/web.yaml]
   quiesce: {steps: [{scale: Deployment/web}, {scale: StatefulSet/db}]}
   sleep: {after: 1h, page: true, ignore: [{path: /ready, status: 200}]}
-  personalise: [Deployment/web]
+  personalise:
+  - Deployment/web
+  - exec:
+      in: StatefulSet/db
+      run:
+      - /bin/sh
+      - -c
+      - echo "$1" >> /data/site; [ "$1" != hangs.example ] || python3 -c 'import signal; signal.pause()'
+      - sh
+      - "{{ hostnames[0] | default('') }}"

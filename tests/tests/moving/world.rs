@@ -131,7 +131,8 @@ impl World {
         let Some(cluster) = tenant["status"]["cluster"].as_str() else { bail!("no cluster in {tenant}") };
         let tenants = self.folder.path().join("fleet/clusters").join(cluster).join("tenants");
         let folders = std::fs::read_dir(tenants)?.flatten().map(|entry| entry.path());
-        let mut own = folders.filter(|path| path.file_name().is_some_and(|file| file.to_string_lossy().starts_with(&format!("{name}-"))));
+        let start = format!("{}-", tenant["status"]["spare"]["firstName"].as_str().unwrap_or(name));
+        let mut own = folders.filter(|path| path.file_name().is_some_and(|file| file.to_string_lossy().starts_with(&start)));
         Ok(own.next().map(|folder| folder.join("volumes/data")))
     }
 }

@@ -25,10 +25,12 @@ async fn a_sleeper_loses_no_request_through_outages_a_move_and_a_roll_out() -> R
     shop.sleeps_and_wakes().await.context("sleep")?;
     shop.wakes_without_service_and_with_new_agent_and_gate().await.context("outage")?;
     shop.moves_without_waking().await.context("move")?;
+    shop.is_served_as_canary_of_a_broken_version().await.context("failed roll-out")?;
     shop.proves_a_version_and_leaves_the_gate().await.context("roll-out")?;
     let all = shop.clusters.ask(shop.entry, SHOP, ("GET", "/all"), "").await?;
     assert_eq!(Vec::from_iter(all.lines()), shop.orders);
-    Ok(())
+    assert_eq!(shop.sites()?, ["shop.example"], "the shop was personalised once");
+    shop.outlasts_a_command_that_hangs().await.context("hanging command")
 }
 
 impl Shop {
@@ -47,6 +49,39 @@ impl Shop {
 
     fn kubectl(&self, arguments: &[&str]) -> Result<String> {
         tokio::task::block_in_place(|| self.clusters.whole[0].kubectl(arguments))
+    }
+
+    /// The hostnames with which the class's command has started.
+    fn sites(&self) -> Result<Vec<String>> {
+        let read = ["exec", "db-0", "--", "python3", "-c", "print(open('/data/site').read(), end='')"];
+        Ok(self.clusters.kubectl_in(self.entry, SHOP, &read)?.lines().map(str::to_owned).collect())
+    }
+
+    fn set_hostname(&self, hostname: &str, flags: &[&str]) -> Result<String> {
+        let (file, spec) = (self.clusters.group.folder().join("shop.yaml"), "owner: shop, class: sleepy@3.0.0");
+        let head = "apiVersion: roadstead.dev/v1, kind: Tenant, metadata: {name: shop}";
+        std::fs::write(&file, format!("{{{head}, spec: {{{spec}, hostnames: [{hostname}]}}}}"))?;
+        self.clusters.run(&[&["apply", "-f", &file.display().to_string()], flags].concat())
+    }
+
+    async fn outlasts_a_command_that_hangs(&self) -> Result<()> {
+        let database = || self.clusters.kubectl_in(self.entry, SHOP, &["get", "pod", "db-0", "--output=jsonpath={.metadata.uid}"]);
+        let before = database()?;
+        self.set_hostname("hangs.example", &[])?;
+        until("the new hostname answers", || self.clusters.ask(self.entry, "hangs", ("GET", "/"), "")).await?;
+        until("the command is reported", || async {
+            let trouble = self.clusters.status(SHOP)?["trouble"].to_string();
+            trouble.contains("hangs.example").then_some(()).context(trouble)
+        })
+        .await?;
+        self.set_hostname("last.example", &[])?;
+        until("the last hostname answers", || self.clusters.ask(self.entry, "last", ("GET", "/"), "")).await?;
+        assert_eq!(self.sites()?, ["shop.example", "hangs.example"], "a command waits for the one before it");
+        let agents = ["delete", "pods", "--namespace=roadstead-system", "--selector=app.kubernetes.io/name=roadstead-agent"];
+        tokio::task::block_in_place(|| self.clusters.whole[self.entry].kubectl(&agents))?;
+        until("the last command has run", || async { (self.sites()?.len() == 3).then_some(()).context("it has not") }).await?;
+        ensure!(database()? != before, "the pod with the outdated command was not replaced");
+        self.set_hostname("last.example", &["--wait", "--timeout", "300s"]).map(drop)
     }
 
     async fn takes_a_spare(&mut self) -> Result<()> {
@@ -109,6 +144,15 @@ impl Shop {
         self.entry = 1;
         self.clusters.put_to_sleep(&[SHOP]).await?;
         self.order().await
+    }
+
+    async fn is_served_as_canary_of_a_broken_version(&mut self) -> Result<()> {
+        self.clusters.put_to_sleep(&[SHOP]).await?;
+        self.clusters.apply_sleepy("1.1.0", |text| text.replace("/app/shop.py", "/app/missing.py"))?;
+        let rolled = self.clusters.run(&["rollout", "sleepy@1.1.0", "--ready-within", "20s", "--wait", "--timeout", "300s"]);
+        ensure!(rolled.is_err() && self.pods(1, "spec.containers[0].command")?.contains("missing.py"), "{rolled:?}");
+        self.order().await?;
+        self.clusters.run(&["rollout", "undo", "sleepy", "--wait", "--timeout", "300s"]).map(drop)
     }
 
     async fn proves_a_version_and_leaves_the_gate(&mut self) -> Result<()> {

@@ -44,12 +44,19 @@ pub(crate) struct Declared {
     pub(crate) given: BTreeMap<String, (Revision, BTreeMap<String, ByteString>)>,
 }
 
-impl Declared {
+/// The tenant of which a backup was made.
+#[derive(Debug)]
+pub struct Original {
+    pub name: String,
     /// The namespace that the tenant had, unless it was adopted.
-    pub(super) fn namespace(&self) -> Option<String> {
+    pub namespace: String,
+}
+
+impl Declared {
+    pub(super) fn original(&self) -> Option<Original> {
         let tenant = v1::Tenant::decode(&*self.tenant.0).ok()?;
-        let first_name = tenant.status.and_then(|status| status.spare).map_or(tenant.name, |spare| spare.first_name);
-        Some(namespace_of(&Name::new(&first_name).ok()?, tenant_id(&tenant.uid)?))
+        let first_name = tenant.status.and_then(|status| status.spare).map_or_else(|| tenant.name.clone(), |spare| spare.first_name);
+        Some(Original { namespace: namespace_of(&Name::new(&first_name).ok()?, tenant_id(&tenant.uid)?), name: tenant.name })
     }
 }
 

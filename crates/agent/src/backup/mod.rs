@@ -15,8 +15,8 @@ mod hook;
 mod session;
 mod reading;
 
-pub use format::Contents;
 pub(crate) use format::Declared;
+pub use format::{Contents, Original};
 pub(crate) use hook::{Hook, with_output};
 pub use job::{Call, Job};
 pub use reading::Saved;

@@ -8,7 +8,7 @@ use roadstead_core::reconcile::backup::expired;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::format::{Contents, Declared, Files, Manifest, Snapshot, backup_tag, manifest_tags, parsed};
+use super::format::{Contents, Declared, Files, Manifest, Original, Snapshot, backup_tag, manifest_tags, parsed};
 use super::job::{Call, Job};
 use super::restic::Repository;
 use crate::failed::Failed;
@@ -40,7 +40,7 @@ pub trait TenantData: Send {
     async fn use_scratch(&mut self, volumes: Vec<String>) -> Result<bool, Failed>;
     /// Creates the volumes that are missing or lost, makes all of them writable, and writes the secrets. Returns the tenant's volumes that
     /// `contents` lacks. A later class version has added them.
-    async fn receive(&mut self, contents: &Contents, sizes: &Sizes, old_namespace: Option<String>) -> Result<Vec<String>, Failed>;
+    async fn receive(&mut self, contents: &Contents, sizes: &Sizes, original: Option<Original>) -> Result<Vec<String>, Failed>;
     /// Returns the note beside the volumes about the last restore. If it is the first text of `change`, it atomically becomes the second.
     async fn swap_note(&mut self, change: Option<(&str, &str)>) -> Result<String, Failed>;
     /// Runs a call where it reaches this volume.
@@ -145,7 +145,7 @@ impl Session {
             self.note(&found, &writing).await?;
             let sizes =
                 files.iter().filter(|(_, files)| files.top.is_some()).map(|(volume, files)| (volume.clone(), files.bytes)).collect();
-            let later = self.data.receive(&contents, &sizes, declared.namespace()).await?.into_iter().map(|volume| (volume, Job::Empty));
+            let later = self.data.receive(&contents, &sizes, declared.original()).await?.into_iter().map(|volume| (volume, Job::Empty));
             let filled = files.into_iter().filter(|(volume, _)| !self.data.is_blank(volume));
             let jobs: Vec<_> = filled.map(|(volume, files)| (volume, Job::Fill(files))).chain(later).collect();
             for (volume, job) in jobs {

@@ -93,6 +93,7 @@ impl KubeInterpreter {
             store,
             drift,
             stop_timers: StopTimers::default(),
+            commands: std::sync::Mutex::default(),
             notices: Notices::default(),
             templates: Mutex::default(),
             pull_secret,

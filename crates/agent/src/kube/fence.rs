@@ -71,6 +71,8 @@ fn affects_pods(action: &Action) -> bool {
         Action::Stop | Action::Unroute | Action::DeleteVolumes | Action::Delete | Action::Put(Part::Workloads) => true,
         // A pod that waits for a disk starts as soon as its claim is bound.
         Action::SettleDisks => true,
+        // A command writes the tenant's data.
+        Action::Personalise => true,
         // Routes are created after the workloads, and are useless without them.
         Action::Claim | Action::Put(Part::Bounds | Part::Secrets | Part::Routes) | Action::MakeVolume(_) | Action::GrowVolume(_) => false,
     }

@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::object::managed_fields::MANAGER;
+use crate::personalised::Personalised;
 
 /// Name of the ConfigMap.
 pub(crate) const NAME: &str = roadstead_class::RECORD_CONFIG_MAP;
@@ -85,6 +86,20 @@ pub(crate) struct Record {
     /// The names of the hooks that have completed. They do not run again if their Jobs are deleted.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) completed_hooks: BTreeSet<String>,
+    /// The commands of `personalise` that have succeeded, here or in an earlier cluster.
+    #[serde(skip_serializing_if = "Personalised::is_empty")]
+    pub(crate) personalised: Personalised,
+    /// The command of `personalise` that was started last, until an agent has seen its end.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) personalising: Option<StartedCommand>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct StartedCommand {
+    /// See [`roadstead_class::Exec::key`].
+    pub(crate) key: String,
+    pub(crate) pod_uid: String,
 }
 
 /// A class version that a tenant has left.

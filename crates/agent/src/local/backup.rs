@@ -11,7 +11,7 @@ use tokio::io::AsyncReadExt;
 use super::cluster::{LocalInterpreter, lock};
 use super::record::write_whole;
 use super::secrets;
-use crate::backup::{Call, Contents, Credentials, Hook, Sizes, TenantData, with_output};
+use crate::backup::{Call, Contents, Credentials, Hook, Original, Sizes, TenantData, with_output};
 use crate::folders::remove_folder;
 use crate::interpreter::{DesiredTenant, Failed};
 
@@ -72,7 +72,7 @@ impl TenantData for Folders {
         Ok(volumes.iter().all(|name| Name::new(name).is_ok() && std::fs::create_dir_all(folder.join(name)).is_ok()))
     }
 
-    async fn receive(&mut self, contents: &Contents, _: &Sizes, _: Option<String>) -> Result<Vec<String>, Failed> {
+    async fn receive(&mut self, contents: &Contents, _: &Sizes, _: Option<Original>) -> Result<Vec<String>, Failed> {
         self.cluster.check_generation()?;
         let later = lock(&self.cluster.tenant(&self.desired)).receive(&self.desired.intent, contents)?;
         lock(&self.cluster.checks).changed.insert(self.desired.intent.id);

@@ -9,7 +9,7 @@ use std::time::Instant;
 
 use roadstead_class::{first_name, namespace_of};
 use roadstead_core::model::{Capacity, TenantId, Timestamp};
-use roadstead_core::reconcile::{Action, Part};
+use roadstead_core::reconcile::{Action, Part, TenantSeen};
 use serde::{Deserialize, Serialize};
 use tracing::warn;
 
@@ -65,11 +65,19 @@ pub(super) struct Checks {
     /// Tenants whose processes were just started, each with the time at which the processes count as ready; earliest first.
     pub(super) starting: VecDeque<(Instant, TenantId)>,
     pub(super) next_at: Instant,
+    /// The orphans as they were last observed. This stands in while another thread has the lock of one.
+    pub(super) orphans: BTreeMap<TenantId, TenantSeen>,
 }
 
 impl Checks {
     fn new() -> Self {
-        Self { tenants: BTreeMap::new(), changed: BTreeSet::new(), starting: VecDeque::new(), next_at: Instant::now() }
+        Self {
+            tenants: BTreeMap::new(),
+            changed: BTreeSet::new(),
+            starting: VecDeque::new(),
+            next_at: Instant::now(),
+            orphans: BTreeMap::new(),
+        }
     }
 
     /// Removes and returns the tenants that have changed, or whose processes may have become ready.
@@ -270,6 +278,11 @@ impl LocalInterpreter {
             Action::GrowVolume(name) => tenant.grow_volume(&desired.intent, name),
             // Folders are never shared with other clusters, and a tenant's gate belongs to no cluster.
             Action::SettleDisks | Action::DeleteVolumes => Ok(()),
+            Action::Personalise => {
+                // The next check may not see the command run, and must report its end all the same.
+                lock(&self.checks).tenants.remove(&desired.intent.id);
+                tenant.personalise(desired)
+            }
             Action::Unroute => tenant.unroute(&desired.intent),
             Action::Stop => {
                 if let Some(why) = tenant.stop(desired)? {

@@ -85,10 +85,10 @@ impl Gates {
     }
 
     /// Removes the wish of a folder that no intent names any more. A process that listens has the wish `passing`, and goes on serving, as an orphan does in
-    /// Kubernetes: a restored service may bind it again a moment later.
-    pub(super) fn withdraw(&self, folder: &Path, passing: Option<Wish>) {
+    /// Kubernetes: a restored service may bind it again a moment later. A folder without a wish so far gets the gate with the name `or_else`.
+    pub(super) fn withdraw(&self, folder: &Path, passing: Option<Wish>, or_else: Option<String>) {
         let found = self.lock().iter().find(|(_, it)| it.wishes.contains_key(folder)).map(|(tenant, _)| tenant.clone());
-        if let Some(tenant) = found {
+        if let Some(tenant) = found.or(or_else) {
             self.replace(&tenant, folder, passing, passing.is_some());
         }
     }
@@ -180,11 +180,11 @@ mod tests {
             gates.lock()["acme"].strongest()
         };
         gates.wish("acme", orphan, Some(serves));
-        gates.withdraw(orphan, Some(serves));
+        gates.withdraw(orphan, Some(serves), None);
         assert_eq!(after("source/acme-1", Some(Wish::Hold)), Some(serves));
         assert_eq!(after("source/acme-2", Some(Wish::Hold)), Some(Wish::Hold));
         assert_eq!(after("source/acme-2", None), Some(serves));
-        gates.withdraw(orphan, None);
+        gates.withdraw(orphan, None, None);
         assert_eq!(after("source/acme-1", Some(Wish::Hold)), Some(Wish::Hold));
     }
 }

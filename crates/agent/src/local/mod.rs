@@ -103,8 +103,7 @@ impl Interpreter for LocalInterpreter {
         let seen = tenant.observe(Some(desired));
         if !self.drains.tenants().contains(&desired.intent.id) {
             // Only a customer's tenant has a URL.
-            let is_spare = desired.intent.spare.as_ref().is_some_and(|spare| !spare.is_taken);
-            self.gates.wish(desired.intent.name.as_str(), tenant.folder(), tenant.wish(desired).filter(|_| !is_spare));
+            self.gates.wish(desired.intent.name.as_str(), tenant.folder(), tenant.wish(desired).filter(|_| !desired.intent.is_spare()));
         }
         if let Some(gate) = self.gates.of(desired.intent.name.as_str()).filter(|_| desired.intent.should_run()) {
             gate.set_sleep(desired.sleep_at_gate());
@@ -122,14 +121,20 @@ impl Interpreter for LocalInterpreter {
     fn find_orphans(&self, is_named: impl Fn(TenantId) -> bool) -> Result<Vec<(TenantId, TenantSeen)>, Failed> {
         let tenants: Vec<_> =
             lock(&self.tenants).iter().filter(|(id, _)| !is_named(**id)).map(|(id, tenant)| (*id, Arc::clone(tenant))).collect();
+        let (incarnation, _) = lock(&self.cluster).generation;
         let orphans = tenants.into_iter().filter_map(|(id, tenant)| {
-            let mut tenant = tenant.try_lock().ok()?;
+            // An orphan that is missing in one report would no longer keep a new tenant from taking its name.
+            let Ok(mut tenant) = tenant.try_lock() else { return Some((id, lock(&self.checks).orphans.get(&id)?.clone())) };
+            // The customers that a restore of the service has forgotten stay served after a restart, as in Kubernetes.
+            let is_forgotten = tenant.record().epoch.0 < incarnation && tenant.start_as_recorded();
             let seen = tenant.record().id().map(|_| tenant.observe(None));
-            self.gates
-                .withdraw(tenant.folder(), tenant.port().filter(|_| seen.is_some()).map(|port| Wish::Pass(tenant.record().epoch(), port)));
+            let passing = tenant.port().filter(|_| seen.is_some()).map(|port| Wish::Pass(tenant.record().epoch(), port));
+            self.gates.withdraw(tenant.folder(), passing, is_forgotten.then(|| tenant.name()));
             Some((id, seen?))
         });
-        Ok(orphans.collect())
+        let orphans: Vec<_> = orphans.collect();
+        lock(&self.checks).orphans = orphans.iter().cloned().collect();
+        Ok(orphans)
     }
 
     fn observe_orphan(&self, id: TenantId) -> Option<TenantSeen> {

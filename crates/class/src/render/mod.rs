@@ -4,7 +4,7 @@
 //! change of a ConfigMap), `workloads` (settings that Roadstead adds to a class's objects), `peers`, `certificates`, `secrets`, `bounds`
 //! (quota, limits, network policies), `open_ports`, `controller` (of the entry), `forwarder` (requests for a tenant that has moved), `shared_gate`, `gate`
 //! (holds requests, too), `unconfined` (the bounds of adopted tenants), `route_settings`, `own_routes` (those in a class), `routes`
-//! (hostnames), this module (namespace, volumes, and the whole tenant).
+//! (hostnames), `personalise`, this module (namespace, volumes, and the whole tenant).
 
 mod error;
 pub(crate) mod escapes;
@@ -26,6 +26,7 @@ pub(crate) mod unconfined;
 mod route_settings;
 mod own_routes;
 mod routes;
+mod personalise;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -49,7 +50,7 @@ use crate::names::{
     ADOPTED_LABEL, EPOCH_LABEL, NAME_LABEL, OWNER_LABEL, SHARD_LABEL, TENANT_LABEL, VOLUME_LABEL, is_label_value, is_object_name,
     namespace_for,
 };
-use crate::rendered::{LocalProcess, Manifest, ObjectId, ReadyCondition, Rendered, SecretSource};
+use crate::rendered::{LocalProcess, Manifest, ObjectId, Rendered, SecretSource};
 use crate::site::Site;
 use crate::sleep::SleepSettings;
 use crate::template::Local;
@@ -109,6 +110,8 @@ fn render_with_budget(budget_factor: u64, class: &Class, tenant: &TenantIntent, 
         ready_within: class.template.ready_within,
         stop_steps: class.template.stop_steps.clone(),
         backup_hook: class.template.backup_hook.clone(),
+        personal_jobs: Vec::new(),
+        personal_commands: Vec::new(),
         stop_within: class.template.stop_within,
         max_stop: stop_limit("quiesce.maxStop", class.template.max_stop.as_deref(), &engine, &context)?,
         // A deadline of 0 would abort every move.
@@ -131,31 +134,14 @@ fn render_with_budget(budget_factor: u64, class: &Class, tenant: &TenantIntent, 
         }
     }
     rendered.parts.insert(Part::Workloads, workloads);
-    personalise(class, tenant, &mut rendered);
+    renderer.personalise(&engine, &context, &mut rendered)?;
     rendered.digest = digest_of(&rendered);
     Ok(rendered)
 }
 
-fn is_spare(tenant: &TenantIntent) -> bool {
-    tenant.spare.as_ref().is_some_and(|spare| !spare.is_taken)
-}
-
 fn sleep_of(class: &Class, tenant: &TenantIntent) -> Option<SleepSettings> {
     let after = tenant.sleep.after.unwrap_or(class.template.sleep.after);
-    (after.0 > 0 && !is_spare(tenant)).then(|| SleepSettings { after, ..class.template.sleep.clone() })
-}
-
-/// A spare has none of the Jobs that personalise it, and every other tenant is ready only when they have completed.
-fn personalise(class: &Class, tenant: &TenantIntent, rendered: &mut Rendered) {
-    for job in class.template.personalised.iter().filter(|object| object.starts_with("Job/")) {
-        rendered.ready_conditions.retain(|condition| condition.object != *job);
-        if is_spare(tenant) {
-            rendered.parts.entry(Part::Workloads).or_default().retain(|it| it.id.to_string() != *job);
-            rendered.hooks.retain(|id, _| id.to_string() != *job);
-        } else {
-            rendered.ready_conditions.push(ReadyCondition { object: job.clone(), condition: "Complete".to_owned() });
-        }
-    }
+    (after.0 > 0 && !tenant.is_spare()).then(|| SleepSettings { after, ..class.template.sleep.clone() })
 }
 
 /// The tenant's values with defaults.
@@ -377,6 +363,9 @@ fn digest_of(rendered: &Rendered) -> String {
     }
     for (id, hook) in &rendered.hooks {
         add(&id.to_string(), &format!("{hook:?}"));
+    }
+    for command in &rendered.personal_commands {
+        add("personalise", &command.key());
     }
     add("stop", &format!("{:?}", rendered.stop_steps));
     for (tag, length) in [("ready", rendered.ready_within), ("stop", rendered.stop_within)] {

@@ -23,7 +23,7 @@ fn with_ports(ports: &str, open: &Value) -> Rendered {
         .unwrap()
 }
 
-fn with_spares(personalise: &[&str], manifests: &[&str]) -> Class {
+fn with_spares(personalise: impl serde::Serialize, manifests: &[&str]) -> Class {
     let mut version =
         fixtures::version("shop", &json!({"personalise": personalise}), vec![("all.yaml".to_owned(), manifests.join("\n---\n"))]);
     version.spares = Some(Spares { count: 1, per: Per::Pool });
@@ -90,22 +90,22 @@ fn a_tenant_with_clients_that_no_gate_sees_cannot_sleep() {
 #[test]
 fn spares_are_refused_unless_each_pod_that_knows_its_tenant_is_personalised() {
     let named = WEB.replace("FIELDS", "args: ['{{ tenant.uid }}', '--for={{ tenant.owner }}']");
-    assert!(refusals(&with_spares(&[], &[&named])).starts_with("the owner would reach Deployment/web: add it to `personalise`"));
-    assert!(refusals(&with_spares(&["Deployment/web"], &[&named, JOB])).starts_with("the name would reach Job/greet"));
-    assert_eq!(refusals(&with_spares(&["Deployment/web", "Job/greet"], &[&named, JOB])), "");
-    assert_eq!(refusals(&with_spares(&["Job/other"], &[&WEB.replace("FIELDS", "")])), "Job/other does not exist in the manifests\n");
+    assert!(refusals(&with_spares([""; 0], &[&named])).starts_with("the owner would reach Deployment/web: add it to `personalise`"));
+    assert!(refusals(&with_spares(["Deployment/web"], &[&named, JOB])).starts_with("the name would reach Job/greet"));
+    assert_eq!(refusals(&with_spares(["Deployment/web", "Job/greet"], &[&named, JOB])), "");
+    assert_eq!(refusals(&with_spares(["Job/other"], &[&WEB.replace("FIELDS", "")])), "Job/other does not exist in the manifests\n");
 }
 
 #[test]
 fn spares_are_refused_if_a_pod_would_keep_the_settings_of_the_spare() {
     let reader = WEB.replace("FIELDS", "envFrom: [{configMapRef: {name: site}}]");
-    assert!(refusals(&with_spares(&["Deployment/web"], &[MAP, &reader])).contains("would not notice that the hostnames"));
-    assert_eq!(refusals(&with_spares(&["Deployment/web"], &[&MAP.replace("ignore", "restart"), &reader])), "");
+    assert!(refusals(&with_spares(["Deployment/web"], &[MAP, &reader])).contains("would not notice that the hostnames"));
+    assert_eq!(refusals(&with_spares(["Deployment/web"], &[&MAP.replace("ignore", "restart"), &reader])), "");
 }
 
 #[test]
 fn taking_a_spare_adds_its_job_and_changes_no_other_workload() {
-    let class = with_spares(&["Job/greet"], &[&WEB.replace("FIELDS", ""), JOB]);
+    let class = with_spares(["Job/greet"], &[&WEB.replace("FIELDS", ""), JOB]);
     let [spare, taken] = [("spare-1", false), ("acme", true)].map(|(name, is_taken)| {
         let mut tenant = fixtures::tenant(&class, &json!({}));
         (tenant.name, tenant.spare) = (Name::new(name).unwrap(), Some(Spare { first_name: Name::new("spare-1").unwrap(), is_taken }));
@@ -115,4 +115,23 @@ fn taking_a_spare_adds_its_job_and_changes_no_other_workload() {
         taken.part(Part::Workloads).filter(|it| spare.part(Part::Workloads).all(|old| old != *it)).map(|it| it.id.to_string()).collect();
     assert_eq!((added, &taken.namespace.id), (vec!["Job/greet".to_owned()], &spare.namespace.id));
     assert_eq!((spare.ready_conditions.len(), taken.ready_conditions.len()), (0, 1));
+}
+
+#[test]
+fn a_command_gets_the_values_of_a_customer_and_never_runs_for_a_spare() {
+    let with_command = |target: &str| {
+        let command = json!({"exec": {"in": target, "run": ["rename", "{{ tenant.name }}", "{{ hostnames | length }}"]}});
+        with_spares([command], &[&WEB.replace("FIELDS", "")])
+    };
+    assert_eq!(refusals(&with_command("Deployment/other")), "Deployment/other does not exist in the manifests\n");
+    let class = with_command("Deployment/web");
+    let mut tenant = fixtures::tenant(&class, &json!({}));
+    (tenant.name, tenant.hostnames) = (Name::new("acme").unwrap(), Vec::new());
+    let command = render(&class, &tenant, &fixtures::site()).unwrap().personal_commands.remove(0);
+    assert_eq!(
+        (refusals(&class), command.run.join(" "), command.key()),
+        (String::new(), "rename acme 0".into(), "e1643f84f1cc4314".into())
+    );
+    tenant.spare = Some(Spare { first_name: tenant.name.clone(), is_taken: false });
+    assert_eq!(render(&class, &tenant, &fixtures::site()).unwrap().personal_commands, []);
 }

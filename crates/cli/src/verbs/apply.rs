@@ -268,7 +268,7 @@ impl Apply {
         let name = |identity: &String| identity.strip_prefix("tenant/").map(str::to_owned);
         let all: Vec<String> = accepted.keys().filter_map(name).collect();
         let changed = accepted.keys().filter(|identity| accepted[*identity] == Difference::Configured).filter_map(name).collect();
-        super::sleep::try_changes(client, &changed, waiting).await?;
+        super::sleep::try_changes(client, &all, &changed, waiting).await?;
         until_settled_as_is(client, &all, &changed, waiting).await
     }
 }

@@ -98,7 +98,7 @@ impl Target {
     async fn wait(&self, client: &Client, set_in: Option<v1::Revision>) -> Result<(), Failure> {
         let Some(waiting) = self.waiting.begin(&self.connection) else { return Ok(()) };
         let names = [self.tenant.clone()];
-        super::sleep::try_changes(client, &names.clone().into(), waiting).await?;
+        super::sleep::try_changes(client, &names, &names.clone().into(), waiting).await?;
         until_settled_as_is(client, &names, &names.clone().into(), waiting).await?;
         let stored = secrets(client, &self.tenant, false).await?.into_iter().find(|secret| secret.name == self.name);
         // A secret has the time of the log entry that set it.

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use clap::Args;
 use roadstead_api::v1;
 use roadstead_client::{Client, request_id, send};
+use roadstead_core::model::leader_principal;
 use roadstead_documents::object::Object;
 
 use super::kinds::connect_for_tenants;
@@ -121,13 +122,24 @@ pub(super) async fn until_answered(client: &Client, names: &[String], waiting: W
     .await
 }
 
-/// Wakes those of the `changed` tenants that may sleep, because only a start shows whether a change works.
-pub(super) async fn try_changes(client: &Client, changed: &BTreeSet<String>, waiting: Waiting) -> Result<(), Failure> {
-    let may_sleep = |tenant: &v1::Tenant| tenant.status.as_ref().is_some_and(|status| status.sleep.is_some());
-    let tenants = read_tenants(client, changed).await?.into_iter();
-    let sleepers: Vec<String> = tenants.filter(|(_, tenant)| tenant.as_ref().is_some_and(may_sleep)).map(|(name, _)| name).collect();
-    for name in &sleepers {
-        order(client, name, v1::SleepOrder::Wake, false).await?;
+/// Wakes those of `all` tenants that may sleep and have an untried change, because only a start shows whether a change works. The `changed`
+/// tenants have just got one. The others may have one from an earlier attempt of the command.
+pub(super) async fn try_changes(client: &Client, all: &[String], changed: &BTreeSet<String>, waiting: Waiting) -> Result<(), Failure> {
+    let mut sleepers = Vec::new();
+    for (name, tenant) in read_tenants(client, &all.iter().cloned().collect()).await? {
+        let Some(sleep) = tenant.and_then(|tenant| tenant.status?.sleep) else { continue };
+        let is_waking = sleep.order() == v1::SleepOrder::Wake;
+        if changed.contains(&name) || is_waking || sleep.asleep && was_changed_asleep(client, &name).await? {
+            order(client, &name, v1::SleepOrder::Wake, false).await?;
+            sleepers.push(name);
+        }
     }
     if sleepers.is_empty() { Ok(()) } else { until_answered(client, &sleepers, waiting).await }
+}
+
+/// Whether a caller has changed a tenant since it last fell asleep. A roll-out has proved its version with other tenants.
+async fn was_changed_asleep(client: &Client, name: &str) -> Result<bool, Failure> {
+    let events = super::events::since(client, name, None).await?;
+    let mut while_asleep = events.iter().rev().take_while(|event| event.kind != "fell-asleep");
+    Ok(while_asleep.any(|event| event.kind == "updated" && event.principal != leader_principal().as_str()))
 }

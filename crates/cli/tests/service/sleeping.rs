@@ -56,6 +56,20 @@ async fn a_tenant_is_put_to_sleep_shown_as_asleep_and_woken() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_repeated_apply_that_waits_wakes_a_sleeper_only_for_an_untried_change() {
+    let service = one_tenant().await;
+    report(&service, "shop", Activity::Asleep).await;
+    let mut shop = service.json("get tenant shop").await;
+    shop = serde_json::json!({"apiVersion": shop["apiVersion"], "kind": "Tenant", "metadata": {"name": "shop"}, "spec": shop["spec"]});
+    service.with_input("apply --wait", &shop.to_string()).await.exits(0).says("is Asleep");
+    shop["spec"]["hostnames"] = serde_json::json!(["new.example"]);
+    service.with_input("apply", &shop.to_string()).await.exits(0).says("configured");
+    service.with_input("apply --wait --timeout 1s", &shop.to_string()).await.exits(5).says("unchanged");
+    assert_eq!(service.json("get tenant shop").await["status"]["sleep"]["order"], "Wake");
+    service.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn place_says_that_it_took_a_spare_and_the_namespace_stays() {
     let service = one_tenant().await;
     service.with_input("apply", &(class("1", "exec sleep 1000") + "  spares: 1\n")).await.exits(0);

@@ -32,15 +32,19 @@ impl WorkingCopy {
             return Err(refused(&tenant, "a move of the tenant waits in the queue already; abort that move first"));
         }
         let to = to.map(|to| find_cluster(state, to)).transpose()?;
-        let target = if options.needs_maintenance_window() {
-            self.find_timely_target(state, &tenant, to, way, now)
-        } else {
-            self.find_target(state, &tenant, to, way, &[])
+        let find = |working: &Self| match options.needs_maintenance_window() {
+            true => working.find_timely_target(state, &tenant, to, way, now),
+            false => working.find_target(state, &tenant, to, way, &[]),
         };
-        let target = target.map_err(|why| self.name_group(state, &tenant, &[], to, way, why))?;
-        let is_open = check_windows(state, &tenant, Some(target.1.target), options, now).is_ok();
-        if is_open && self.has_turn(state, &tenant, target.1, now) {
-            return Ok(Decision::Propose(with_way(self.begin_move(&tenant, target, options.clone()), way)));
+        match find(self) {
+            Ok(target) => {
+                let is_open = check_windows(state, &tenant, Some(target.1.target), options, now).is_ok();
+                if is_open && self.has_turn(state, &tenant, target.1, now) {
+                    return Ok(Decision::Propose(with_way(self.begin_move(&tenant, target, options.clone()), way)));
+                }
+            }
+            Err(_) if self.make_room(state, tenant.id, now, |working| Some(find(working).ok()?.1.target)) => {}
+            Err(why) => return Err(self.name_group(state, &tenant, &[], to, way, why)),
         }
         let requested = RequestedMove { id: tenant.id, to, options: options.clone() };
         self.check_queue_room(&tenant, 1)?;
@@ -138,7 +142,13 @@ impl WorkingCopy {
                 pass.commands.push(self.begin_move(tenant, target, options));
             }
             Ok(_) => self.moves.try_again_soon(tenant.id, pass.now),
-            Err(_) if state.queued_move(tenant.id).is_some() => self.moves.postpone(tenant.id, pass.now),
+            Err(_) if state.queued_move(tenant.id).is_some() => {
+                let find = |working: &Self| Some(working.find_target(state, tenant, to, None, &closed).ok()?.1.target);
+                match self.make_room(state, tenant.id, now, find) {
+                    true => self.moves.try_again_soon(tenant.id, now),
+                    false => self.moves.postpone(tenant.id, now),
+                }
+            }
             Err(_) => {
                 let found = self.find_target_of_drained_group(state, tenant, &closed, now);
                 self.try_to_begin_group(pass, tenant, found, options);

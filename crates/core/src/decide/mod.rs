@@ -8,7 +8,7 @@
 //! - The leader's view: `working_copy`, `follow` (after each entry), `contacts`.
 //! - Requests: `request` (one function for each kind of request), `admission` (headroom for a failure), `reports` (requests of agents),
 //!   `holds` (reservations of proposals in flight).
-//! - Tenants that wait for room: `waiting`, `place_waiting`, `refused`. Tenants that are started in advance: `spares`.
+//! - Tenants that wait for room: `waiting`, `place_waiting`, `refused`. Tenants that are started in advance: `spare_room`, `spares`.
 //! - Which moves begin: `moves` (indexes), `move_counts` (limits on concurrent moves), `target`, `timely` (targets whose windows overlap),
 //!   `pass`, `begin`, `queue_report`, `group` (tenants that must stay together), `drain`, `bandwidth` (rates of copies), `move_forecast`
 //!   (dry runs), `rebalance` (moves out of full clusters), `plans`, `plan_checks`.
@@ -28,6 +28,7 @@ mod holds;
 mod waiting;
 mod place_waiting;
 mod refused;
+mod spare_room;
 mod spares;
 mod moves;
 mod move_counts;

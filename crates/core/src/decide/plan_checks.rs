@@ -55,6 +55,8 @@ pub(super) enum Wait {
     OwnSoak,
     #[error("it needs room in {0} that moved tenants keep until their soak time ends; `roadstead migration finish` ends it early")]
     Room(Name),
+    #[error("it waits until spares have given up their room")]
+    Spares,
     #[error("{0}; raise the limit, or wait for the next month")]
     Egress(Overdraft),
 }

@@ -7,11 +7,12 @@ use std::collections::BTreeMap;
 use super::WorkingCopy;
 use super::moves::MovedBy;
 use super::pass::Pass;
-use super::plan_checks::{Progress, Turn};
+use super::plan_checks::{Progress, Turn, Wait};
 use crate::model::group::{GroupCommand, GroupMove};
 use crate::model::plan::{MoveState, Plan, PlanCommand, Run, RunState, StoredPlan};
 use crate::model::{Command, Name, Owner, Timestamp};
 use crate::rules::plan::{Ending, awaited_departure};
+use crate::rules::spare::without_spares;
 use crate::state::State;
 
 /// What [`explain_moves`] returns for a move that nothing prevents.
@@ -54,7 +55,16 @@ impl WorkingCopy {
             }
             let turn = progress.check(planned, &pass.counts).and_then(|tenant| {
                 pass.searches += 1;
-                progress.find_places(self, planned, &tenant, &pass.counts)
+                let find = |working: &Self| progress.find_places(working, planned, &tenant, &pass.counts);
+                match find(self) {
+                    Err(_)
+                        if !plan.purpose.is_optional()
+                            && self.make_room(pass.state, tenant.id, pass.now, |it| find(it).ok().and(Some(planned.target))) =>
+                    {
+                        Err(Turn::MuchLater(Wait::Spares))
+                    }
+                    found => found,
+                }
             });
             match turn {
                 Ok(members) => {
@@ -106,7 +116,10 @@ impl Pass<'_> {
 pub fn explain_moves(state: &State, name: &Name, now: Timestamp) -> BTreeMap<usize, String> {
     let running = state.plan(name.as_str()).zip(state.plan_run(name.as_str())).filter(|(_, run)| run.state == RunState::Running);
     let Some((StoredPlan { plan, .. }, run)) = running else { return BTreeMap::new() };
-    let working = WorkingCopy::new(state);
+    let mut working = WorkingCopy::new(state);
+    if !plan.purpose.is_optional() {
+        working.ledger = without_spares(state, &working.ledger, now);
+    }
     let counts = working.moves.counts(state, MovedBy::of(run), now);
     let progress = Progress::new(state, plan, run, working.moves_by_owner(state, run, now), now);
     let mut searches = 0;

@@ -9,6 +9,7 @@ use super::{LimitReached, WorkingCopy};
 use crate::model::{Rejection, Tenant, TenantId, Timestamp};
 use crate::rules::maintenance::Closed;
 use crate::rules::migration::check_windows;
+use crate::rules::spare::without_spares;
 use crate::state::State;
 
 /// The maximum number of queued moves for which one list or one scrape of the metrics searches a place.
@@ -37,7 +38,8 @@ impl<'a> QueueReport<'a> {
     /// A report about the queue of this state.
     #[must_use]
     pub fn new(state: &'a State) -> Self {
-        let working = WorkingCopy::new(state);
+        let mut working = WorkingCopy::new(state);
+        working.ledger = without_spares(state, &working.ledger, state.time());
         let counts = working.moves.counts(state, MovedBy::Operator, state.time());
         Self { state, working, counts }
     }

@@ -64,7 +64,7 @@ impl WorkingCopy {
                 Command::ReleaseTenant { name: name.clone(), purge: *purge, expected: *expected }
             }
             Ask::Rollout(ask) => return self.decide_rollout(state, ask, now),
-            Ask::UndeleteTenant { name } => return self.undelete(state, name),
+            Ask::UndeleteTenant { name } => return self.undelete(state, name, now),
             Ask::AdoptTenant { spec, cluster, shard } => return self.adopt(state, spec, cluster, *shard),
             Ask::PutCluster { spec, expected } => {
                 rules::check_cluster_spec(state, spec)?;
@@ -239,7 +239,7 @@ impl WorkingCopy {
         }
         hostnames::check(state, &spec, Some(&tenant.spec))?;
         if !self.holds.contains_key(&tenant.id) {
-            rules::check_update(state, &self.ledger, &tenant, &spec)?;
+            self.check_beside_spares(state, &tenant, now, |ledger| rules::check_update(state, ledger, &tenant, &spec))?;
             self.hold_growth(&tenant, &spec);
         }
         Ok(Decision::Propose(Command::UpdateTenant { spec, expected }))
@@ -254,10 +254,10 @@ impl WorkingCopy {
         self.hold(tenant.id, Some(before), reserved);
     }
 
-    fn undelete(&mut self, state: &State, name: &Name) -> Decided {
+    fn undelete(&mut self, state: &State, name: &Name, now: Timestamp) -> Decided {
         let tenant = rules::find_tenant(state, name)?;
         if !self.holds.contains_key(&tenant.id) {
-            let back = rules::check_undelete(state, &self.ledger, &tenant)?;
+            let back = self.check_beside_spares(state, &tenant, now, |ledger| rules::check_undelete(state, ledger, &tenant))?;
             let kept = back.and_then(|back| place_in(&tenant, back.cluster)).filter(|place| place.share == Share::StorageOnly);
             if let (Some(place), Some(back)) = (kept, back) {
                 let kept = Counted::in_place(&tenant, place);

@@ -2,9 +2,11 @@
 
 use super::working_copy::{Decided, Rollouts};
 use super::{Contacts, Decision, WorkingCopy};
-use crate::model::rollout::{IdleReport, ReadyReport, ReadyTenant, Rollout, RolloutCommand, RolloutRetry, RolloutState, RolloutStep};
+use crate::model::rollout::{IdleReport, ReadyReport, ReadyTenant, Rollout, RolloutCommand, RolloutRetry, RolloutState, RolloutStep, Skip};
 use crate::model::{ClusterId, Command, FeatureLevel, Kind, Millis, Rejection, RolloutAsk, Timestamp};
-use crate::rules::rollout::{Progress, check_rollout_control, member_becoming_idle, member_becoming_ready, next_steps, proves_version};
+use crate::rules::rollout::{
+    Progress, check_rollout_control, member_becoming_idle, member_becoming_ready, next_steps, proves_version, spec_with,
+};
 use crate::rules::{self, find_cluster};
 use crate::state::State;
 
@@ -57,23 +59,34 @@ impl WorkingCopy {
 
     /// The next steps of all roll-outs. They reserve no room: `apply` leaves out a change that no longer fits.
     pub(super) fn step_rollouts(&mut self, state: &State, contacts: &Contacts, now: Timestamp) -> Vec<Command> {
-        let Rollouts { due, silences, soak_reports } = &mut self.rollouts;
-        due.retain(|_, due| *due > now);
+        self.rollouts.due.retain(|_, due| *due > now);
         let mut commands = Vec::new();
         for rollout in state.rollouts().filter(|rollout| !rollout.state.has_ended()) {
+            let Rollouts { due, silences, .. } = &mut self.rollouts;
             if due.contains_key(&rollout.class) {
                 continue;
             }
             silences.extend(state.clusters().filter(|cluster| cluster.silent).map(|cluster| (cluster.id, now)));
             let progress = Progress::of(state, rollout);
             due.insert(rollout.class.clone(), now.after(Millis((progress.all.total() / MEMBERS_PER_MS).into())));
-            let steps = next_steps(state, rollout, &progress, silences, now);
+            let mut steps = next_steps(state, rollout, &progress, silences, now);
+            steps.retain(|step| !self.awaits_room_of_spares(state, rollout, step, now));
             let ends_cohort = matches!(steps[..], [RolloutStep::BeginCohort(_) | RolloutStep::ReleaseSleepers | RolloutStep::Finish]);
-            if !steps.is_empty() && (!ends_cohort || soak_reports.confirm(state, rollout, &progress, contacts)) {
+            if !steps.is_empty() && (!ends_cohort || self.rollouts.soak_reports.confirm(state, rollout, &progress, contacts)) {
                 commands.push(Command::Rollout(RolloutCommand::Step { class: rollout.class.clone(), rollout: rollout.id, steps }));
             }
         }
         commands
+    }
+
+    /// Whether a step would skip a member for lack of room, although spares yield that room.
+    fn awaits_room_of_spares(&mut self, state: &State, rollout: &Rollout, step: &RolloutStep, now: Timestamp) -> bool {
+        let RolloutStep::Skip(id, Skip::Refused(Rejection::Unplaceable { .. })) = step else { return false };
+        let Some(tenant) = state.tenant_by_id(*id) else { return false };
+        self.make_room(state, *id, now, |working| {
+            spec_with(state, &working.ledger, &tenant, rollout.version_for(state, &tenant)?).ok()?;
+            tenant.phase.binding().map(|binding| binding.cluster)
+        })
     }
 }
 

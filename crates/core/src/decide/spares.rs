@@ -1,24 +1,23 @@
 //! Chooses the spare that a new tenant takes, and keeps the stocks of spares.
 //!
-//! Once a second, the leader purges the spares that are not wanted any more, and those whose room a tenant needs. It then refills the
+//! Once a second, the leader purges the spares that are not wanted any more, and those whose room a tenant needs (see
+//! [`super::spare_room`]). It then refills the
 //! stocks, unless tenants have needed room recently.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::admission::{self, has_room};
-use super::{WorkingCopy, headroom_to_keep};
+use super::{WorkingCopy, admission};
 use crate::ledger::{Ledger, Refusal, Residents};
 use crate::model::spare::{Spare, Stock, spare_owner};
 use crate::model::{
-    ClusterId, Command, Desired, Millis, Name, Phase, PreferenceTerm, Requests, ShardId, Share, SpareCommand, Survive, TaintEffect, Tenant,
-    TenantId, TenantSpec, Timestamp, places,
+    ClusterId, Command, Desired, Millis, Name, PreferenceTerm, Requests, ShardId, SpareCommand, TaintEffect, Tenant, TenantId, TenantSpec,
+    Timestamp,
 };
-use crate::rules::migration::check_movable;
+use crate::rules::resolve;
 use crate::rules::rollout::check_no_rollout;
 use crate::rules::spare::{fits_instead, is_alike, may_have_spares, ready_place, stocks_with_spares};
-use crate::rules::{quota_reason, resolve};
 use crate::state::State;
 use crate::state::digest::{self, Tag};
 
@@ -27,12 +26,6 @@ const PASS_EVERY: Millis = Millis::from_secs(1);
 const MAX_STARTING: u32 = 10;
 /// A spare that is not ready for this time is replaced. Creating a database can take many minutes.
 const BROKEN_AFTER: Millis = Millis::from_secs(30 * 60);
-/// How long no spare is created after a tenant has needed the room of spares, so that its caller can repeat a refused request.
-const REFILL_PAUSE: Millis = Millis::from_secs(60);
-/// The room of a spare whose purge takes longer is no longer expected, so other spares yield, or room is rented.
-const PURGE_WITHIN: Millis = Millis::from_secs(120);
-/// The maximum number of tenants for which one pass searches room: some milliseconds of work.
-const MAX_EXAMINED: usize = 1000;
 /// The maximum number of places that are checked for a new tenant. Each check copies a part of the ledger.
 const MAX_CHECKED: usize = 64;
 
@@ -65,13 +58,6 @@ impl WorkingCopy {
         Some(spare.id)
     }
 
-    /// The ledger without the spares that would yield their room to a tenant.
-    pub(super) fn ledger_without_spares(&self, state: &State, now: Timestamp) -> Ledger {
-        let mut ledger = self.ledger.clone();
-        state.spares().filter(|spare| !is_stuck(spare, now)).for_each(|spare| ledger.remove_places(&spare.spec, &places(&spare)));
-        ledger
-    }
-
     /// The commands of the next pass, if a pass is due.
     pub(super) fn keep_spares(&mut self, state: &State, now: Timestamp) -> Vec<Command> {
         if now < self.spares.next_pass {
@@ -80,6 +66,7 @@ impl WorkingCopy {
         self.spares.next_pass = now.after(PASS_EVERY);
         let (stocks, refused) = (stocks_with_spares(state), self.spares.refused.take());
         let mut kept: Vec<&Tenant> = stocks.iter().flat_map(|(stock, spares)| worth_keeping(state, stock, spares, now)).collect();
+        self.keep_promises(state, &mut kept, now);
         if state.spares().next().is_some() || now < self.spares.next_refill {
             self.yield_room(state, refused, &mut kept, now);
         }
@@ -93,61 +80,6 @@ impl WorkingCopy {
         }
         commands.extend(delete_retired_versions(state));
         commands
-    }
-
-    /// Removes the spares from `kept` whose room other tenants need.
-    fn yield_room(&mut self, state: &State, refused: Option<TenantSpec>, kept: &mut Vec<&Tenant>, now: Timestamp) {
-        let mut demand: Vec<_> = refused.map(|spec| (spec, state.survive())).into_iter().chain(self.tenants_without_place(state)).collect();
-        demand.truncate(MAX_EXAMINED);
-        if demand.is_empty() {
-            return;
-        }
-        let (mut without, residents) = (self.ledger_without_spares(state, now), self.proposed.combined_with(state));
-        // `left` has only the spares that stay, and `present` has all spares.
-        let (mut left, mut present) = (without.clone(), self.ledger.clone());
-        kept.iter().for_each(|spare| left.add_places(&spare.spec, &places(spare)));
-        for (spec, survive) in demand {
-            let mut search = |ledger: &Ledger| admission::place(&mut self.cache, ledger, &residents, &spec, survive).ok();
-            let Some(best) = search(&without) else { continue };
-            // A drain may wait for hours, and new spares would take its room again.
-            if now < self.spares.next_refill {
-                self.spares.next_refill = now.after(REFILL_PAUSE);
-            }
-            // A spare must not push a tenant into rented room.
-            let pool = |cluster| self.ledger.site(cluster).map(|site| &site.pool);
-            let found = match search(&present).filter(|found| pool(found.cluster) <= pool(best.cluster)) {
-                Some(found) => {
-                    present.add(&spec, Share::Full, found.cluster, found.shard);
-                    found
-                }
-                None => {
-                    self.spares.next_refill = now.after(REFILL_PAUSE);
-                    loop {
-                        if let Some(found) = search(&left).filter(|found| pool(found.cluster) <= pool(best.cluster)) {
-                            break found;
-                        }
-                        // If the cluster has room, the tenant lacks headroom, to which every spare adds.
-                        let lacks_headroom = has_room(&left, &residents, &spec, best.cluster);
-                        let Some(last) = kept.iter().rposition(|spare| lacks_headroom || spare.is_served_by(best.cluster)) else {
-                            break best;
-                        };
-                        let spare = kept.remove(last);
-                        left.remove_places(&spare.spec, &places(spare));
-                    }
-                }
-            };
-            [&mut without, &mut left].into_iter().for_each(|ledger| ledger.add(&spec, Share::Full, found.cluster, found.shard));
-        }
-    }
-
-    /// Waiting tenants, and tenants that a drain must move. Each comes with the headroom that it must leave.
-    fn tenants_without_place(&self, state: &State) -> Vec<(TenantSpec, Option<Survive>)> {
-        let waiting = state.pending_tenants().filter(|tenant| quota_reason(state, &self.ledger, tenant).is_none());
-        let drained = state.drains().filter(|(_, drain)| !drain.is_stopped).flat_map(|(cluster, _)| {
-            state.tenants_of_cluster(cluster).filter(move |tenant| check_movable(state, tenant).is_ok_and(|at| at.cluster == cluster))
-        });
-        let all = waiting.cloned().chain(drained.map(Arc::new)).filter(|tenant| !self.holds.contains_key(&tenant.id));
-        all.take(MAX_EXAMINED).map(|tenant| (tenant.spec.clone(), headroom_to_keep(state, &tenant))).collect()
     }
 
     /// Creates spares, first for the stocks that have the fewest.
@@ -177,10 +109,6 @@ impl WorkingCopy {
         self.reserve_new(&spec, placement.cluster, placement.shard);
         Some(SpareCommand::Create { spec, placement })
     }
-}
-
-fn is_stuck(spare: &Tenant, now: Timestamp) -> bool {
-    matches!(spare.phase, Phase::Releasing { since, .. } if now.since(since) > PURGE_WITHIN)
 }
 
 /// The spares that a stock keeps, with the ready spares first.

@@ -52,6 +52,8 @@ pub(super) struct Spares {
     pub(super) creating: u32,
     /// The last new tenant that found no room, and whose caller did not let it wait.
     pub(super) refused: Option<TenantSpec>,
+    /// Spares that yield, each with the tenant that gets its room.
+    pub(super) promised: BTreeMap<TenantId, TenantId>,
     pub(super) next_pass: Timestamp,
     pub(super) next_refill: Timestamp,
 }

@@ -110,6 +110,12 @@ pub struct RestoreGuard {
 }
 
 impl TenantIntent {
+    /// Whether the tenant is a spare that no customer has taken.
+    #[must_use]
+    pub fn is_spare(&self) -> bool {
+        self.spare.as_ref().is_some_and(|spare| !spare.is_taken)
+    }
+
     /// Whether the tenant runs in this cluster, or would run here if it were started.
     #[must_use]
     pub fn is_serving(&self) -> bool {

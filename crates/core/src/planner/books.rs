@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::ledger::{Ledger, Neighbours, Refusal, Residents};
 use crate::model::{ClusterId, Name, Owner, ShardId, Share, TenantSpec};
+use crate::rules::spare::without_spares;
 use crate::schedule::{choose_shard, shard_refusals};
 use crate::state::State;
 
@@ -29,6 +30,10 @@ pub(super) struct Books {
 impl Books {
     pub(crate) fn new(state: &State) -> Self {
         Self { ledger: state.ledger().clone(), differences: BTreeMap::new(), claimants: Vec::new() }
+    }
+
+    pub(super) fn leave_out_spares(&mut self, state: &State) {
+        self.ledger = without_spares(state, &self.ledger, state.time());
     }
 
     pub(super) fn ledger(&self) -> &Ledger {

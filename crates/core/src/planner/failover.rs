@@ -6,9 +6,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use super::report::fullness;
 use super::{Casualty, ClusterChange, Data, Error, Proposal};
 use crate::ledger::{Ledger, PlacedTenants, Refusal, Residents};
-use crate::model::{ClusterId, Name, Owner, ShardId, Share, Tenant, TenantId, TenantSpec};
+use crate::model::{ClusterId, Name, Owner, ShardId, Share, Tenant, TenantId, TenantSpec, places};
 use crate::rules::group::{restored_with, with_room_for};
 use crate::rules::migration::{has_data, surviving_copies, volume_bytes};
+use crate::rules::spare::yielding_spares;
 use crate::schedule::{self, PlacementCache, describe_reason};
 use crate::state::State;
 
@@ -20,6 +21,8 @@ pub(super) fn plan(state: &State, lost: ClusterId) -> Result<Proposal, Error> {
     // Tenants with data start only if its loss is accepted, so they must not take the room of tenants that start in any case.
     tenants.sort_by_cached_key(|tenant| (has_data(state, tenant, lost), Reverse(tenant.spec.priority)));
     let (copies, mut ledger) = surviving_copies(state, lost);
+    let yielding = yielding_spares(state, state.time()).filter(|spare| !spare.is_served_by(lost));
+    yielding.for_each(|spare| ledger.remove_places(&spare.spec, &places(&spare)));
     let mut fleet = Survivors { state, lost, copies, placed: PlacedTenants::default(), arrivals: BTreeMap::new() };
     let mut cache = PlacementCache::default();
     let (mut left, mut failover) = (VecDeque::from_iter(&tenants), Vec::new());

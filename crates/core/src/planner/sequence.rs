@@ -19,6 +19,7 @@ use crate::model::goals::{MAX_MOVES, Points};
 use crate::model::{ClusterId, Millis, Phase, ShardId, Share, TenantId, place_in, places};
 use crate::rules::group::Trial;
 use crate::rules::maintenance::Schedule;
+use crate::rules::spare::without_spares;
 use crate::state::State;
 
 /// The accepted moves, and the fleet after them.
@@ -60,9 +61,10 @@ impl Sequence {
                 settled.add(&tenant.spec, Share::Full, target, shard);
             }
         }
-        // The leader purges the spares of a cordoned cluster.
-        for spare in state.spares().filter(|spare| task.emptied().is_some_and(|cluster| spare.is_served_by(cluster))) {
-            settled.remove_places(&spare.spec, &places(&spare));
+        // Spares yield to moves that empty a cluster, but not to moves that only improve the balance.
+        if task.emptied().is_some() {
+            settled = without_spares(state, &settled, state.time());
+            hard.leave_out_spares(state);
         }
         let [bytes, money] = [budget.bytes, budget.money_micros].map(|limit| limit.unwrap_or(u64::MAX));
         Self {

@@ -25,6 +25,8 @@ pub enum Action {
     Delete,
     /// Carries out [`super::disk_step`] for the tenant's shared disks. If [`super::may_bind_disks`], also gives waiting claims their disks.
     SettleDisks,
+    /// Starts the next command that personalises the tenant, or records the end of the running one. Does not wait for a slow command.
+    Personalise,
 }
 
 /// The condition of a tenant. The texts are messages for people.

@@ -91,6 +91,8 @@ pub struct TenantSeen {
     pub stopped: bool,
     /// Whether the tenant may sleep, and was last told to run. Unlike the intent, this is also known of an orphan.
     pub may_sleep: bool,
+    /// Names the first command of the class's `personalise` that has not succeeded, as a message for people.
+    pub open_command: Option<String>,
     /// Whether a Job has a pod that has not ended.
     pub has_running_job: bool,
     /// Whether the tenant's routes lead to a gate. A gate that only forwards ends after [`TenantIntent::quiet_time`].

@@ -20,6 +20,8 @@ const BEFORE_RUN: Millis = Millis::from_secs(90);
 pub const AFTER_RUN: Millis = Millis::from_secs(30);
 /// Gates report each second, so a tenant is known to be unused only after this time.
 const SHORTEST_IDLE: Millis = Millis::from_secs(2);
+/// An agent reports a tenant that has proved its version within this time.
+const REPORTED_WITHIN: Millis = Millis::from_secs(5);
 /// How long an order to sleep waits for a pause in the tenant's use, and for its start or its gate.
 const ORDER_WAITS: (Millis, Millis) = (Millis::from_secs(5), Millis::from_secs(90));
 /// Without a gate, nothing would wake a sleeper. A short failure must not wake all of them.
@@ -162,14 +164,17 @@ impl Sleeper {
                 *has_gate = !matches!(uses.gate, GateState::Failed(_));
                 let is_settled = is_running == Some(true) && uses.gate == GateState::Ready;
                 *ready_at = if is_running == Some(false) || uses.gate != GateState::Ready { now } else { *ready_at };
-                *used_at = if uses.is_used || is_called { now } else { *used_at };
+                // The caller of an order to wake may have a change for the tenant, and sends it when the answer has arrived.
+                let is_awaited = matches!(wanted.sleep.order, Some((_, Order::Wake)));
+                *used_at = if uses.is_used || is_awaited { now } else { *used_at };
                 let is_idle = match self.order {
                     Some(_) => now.since(*used_at) >= SHORTEST_IDLE,
                     None => now.since((*used_at).max(*ready_at)) >= uses.after.max(SHORTEST_IDLE),
                 };
                 // A roll-out counts a version as tried only if the tenant was reported as ready with it.
-                let is_proved =
-                    |seen: &TenantSeen| seen.class_mark.is_none() || now.since(*ready_at) >= seen.time_to_prove.max(SHORTEST_IDLE);
+                let is_proved = |seen: &TenantSeen| {
+                    seen.class_mark.is_none() || now.since(*ready_at) >= Millis(seen.time_to_prove.0 + REPORTED_WITHIN.0)
+                };
                 let can_stop = known.is_some_and(|(seen, _)| may_stop(wanted, seen) && is_proved(seen));
                 let is_kept_awake = is_running == Some(true) && known.is_some_and(|(seen, _)| !may_stop(wanted, seen));
                 let gives_up = |(_, since): (Revision, Timestamp)| {

@@ -196,6 +196,11 @@ fn run(wanted: &TenantIntent, seen: &TenantSeen, mut actions: Vec<Action>) -> St
         actions.retain(|action| *action != Action::Put(Part::Workloads));
         waits_for = waits_for.or_else(|| Some("its workloads are not changed while one of its volumes is being deleted".to_owned()));
     }
+    // A command comes last, so that its failure keeps no route to a hostname that another tenant has now.
+    if let Some(why) = seen.open_command.as_ref().filter(|_| *part_seen(seen, Part::Workloads) == PartSeen::Ready) {
+        actions.push(Action::Personalise);
+        return Step { actions, condition: Condition::Progressing(why.clone()) };
+    }
     let condition = match waits_for {
         _ if !actions.is_empty() => Condition::Progressing(BEING_CREATED.to_owned()),
         Some(why) => Condition::Progressing(why),

@@ -9,10 +9,13 @@ use super::sleep_level::check_supported;
 use crate::ledger::{Ledger, Refusal, Residents};
 use crate::model::spare::{MAX_SPARES, Per, Stock};
 use crate::model::{
-    Binding, ClassVersion, Cluster, ClusterState, Desired, Kind, Name, Phase, PoolKind, Rejection, TENANT_NAME, Tenant, TenantSpec, in_use,
-    invalid, places,
+    Binding, ClassVersion, Cluster, ClusterState, Desired, Kind, Millis, Name, Phase, PoolKind, Rejection, TENANT_NAME, Tenant, TenantSpec,
+    Timestamp, in_use, invalid, places,
 };
 use crate::state::State;
+
+/// The room of a spare whose purge takes longer is no longer expected, so other spares yield, or room is rented.
+const PURGE_WITHIN: Millis = Millis::from_secs(120);
 
 pub(crate) fn check_class(state: &State, class: &ClassVersion) -> Result<(), Rejection> {
     let Some(spares) = class.spares else { return Ok(()) };
@@ -56,6 +59,18 @@ pub(crate) fn fits_instead(state: &State, ledger: &Ledger, residents: &dyn Resid
         Err(Refusal::Constraint { which: "volumes", .. }) => refusal_beside_moves(state, spec, cluster).is_none(),
         checked => checked.is_ok(),
     }
+}
+
+/// The spares whose room other tenants can get.
+pub(crate) fn yielding_spares(state: &State, now: Timestamp) -> impl Iterator<Item = Tenant> {
+    state.spares().filter(move |spare| !matches!(spare.phase, Phase::Releasing { since, .. } if now.since(since) > PURGE_WITHIN))
+}
+
+/// A copy of a ledger without the [`yielding_spares`].
+pub(crate) fn without_spares(state: &State, ledger: &Ledger, now: Timestamp) -> Ledger {
+    let mut ledger = ledger.clone();
+    yielding_spares(state, now).for_each(|spare| ledger.remove_places(&spare.spec, &places(&spare)));
+    ledger
 }
 
 /// Whether a cluster may have spares. Spares never cost rent.

@@ -53,6 +53,8 @@ fn roll_out(fleet: &mut Fleet) {
     fleet.must(Ask::Rollout(RolloutAsk::Start(Box::new(start))));
     fleet.act_later();
     fleet.report_sleep("canary", Activity::Awake);
+    fleet.act_later();
+    fleet.report_sleep("canary", Activity::Awake);
     let canary = fleet.tenant("canary");
     let tenants = vec![ReadyTenant { id: canary.id, epoch: canary.phase.binding().expect("placed").epoch, version: "2".to_owned() }];
     fleet.must(Ask::Rollout(RolloutAsk::Ready(Box::new(ReadyReport { cluster: name("dense"), uid: "uid-dense".to_owned(), tenants }))));

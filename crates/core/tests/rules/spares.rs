@@ -1,18 +1,19 @@
 //! Spares: their stocks, how new tenants take them, and how they keep out of the way.
 
-use super::plan_fleet::{home_of, id_of, made};
+use super::plan_fleet::{act, apply, home_of, id_of, made, states, waits_for};
 use super::renting_fleet::{cloud, deliver, orders, pass, put_cloud};
 use super::restore_fleet::{report_rest, restore, wanted_in};
 use crate::common::sleep::*;
 use crate::common::*;
-use roadstead_core::decide::forecast_drain;
+use roadstead_core::decide::{forecast_drain, forecast_move};
 use roadstead_core::model::plan::Purpose;
 use roadstead_core::model::spare::{Per, Spare, spare_owner};
 use roadstead_core::model::{
     AffinityKind, AffinityTarget, AffinityTerm, Ask, Bytes, ClusterSpec, Command, Constraints, Desired, Done, EventKind, ObservedPhase,
-    ObservedTenant, Outcome, Phase, PoolSpec, Quota, Rejection, Request, SUPPORTED_LEVEL, TenantSpec, TopologyKey, TroubleKind,
+    ObservedTenant, Outcome, Phase, PoolSpec, Quota, Rejection, Request, RolloutAsk, SUPPORTED_LEVEL, TenantSpec, TopologyKey, TroubleKind,
 };
 use roadstead_core::rules::intent::of_tenant;
+use roadstead_core::rules::rollout::select;
 use roadstead_core::rules::spare::stocks;
 
 /// `c0` has room for this number of tenants, and for the ready spares of `shop@2` among them.
@@ -198,6 +199,76 @@ fn a_drain_purges_spares_and_gets_the_room_of_others() {
     fleet.tend_spares();
     fleet.act_later();
     assert_eq!((fleet.moving(), fleet.state.spares().count()), (vec!["a".to_owned()], 0));
+}
+
+/// Three spares fill `c0`, and the tenants `a` and `b` fill `c1`.
+fn full_fleet() -> Fleet {
+    let mut fleet = stocked_fleet(3, 3);
+    fleet.add_cluster(cluster("c1", 10), 200);
+    for tenant in ["a", "b"] {
+        fleet.must(Ask::AdoptTenant { spec: Box::new(spec(tenant)), cluster: name("c1"), shard: None });
+        fleet.observe(tenant, ObservedPhase::Running);
+    }
+    fleet.support_moves();
+    fleet
+}
+
+#[test]
+fn a_move_waits_in_the_queue_until_one_spare_has_yielded() {
+    let mut fleet = full_fleet();
+    assert!(forecast_move(&fleet.state, &name("a"), &[], None, None).expect("a forecast").target.is_some());
+    fleet.must(Ask::MoveTenant { name: name("a"), to: Some(name("c0")), options: Default::default() });
+    fleet.tend_spares();
+    act(&mut fleet);
+    assert_eq!((fleet.moving(), fleet.spares().len()), (vec!["a".to_owned()], 2));
+}
+
+#[test]
+fn the_moves_of_a_plan_that_empties_a_cluster_get_the_room_of_spares_together() {
+    let mut fleet = full_fleet();
+    fleet.limit_moves(UNLIMITED_MOVES);
+    let mut plan = made(&fleet, Purpose::Drain { cluster: name("c1") });
+    plan.moves.iter_mut().for_each(|planned| (planned.wave, planned.is_canary) = (0, true));
+    apply(&mut fleet, plan);
+    assert_eq!((fleet.spares().len(), waits_for(&fleet, 0).as_str()), (1, "it waits for its turn"));
+    fleet.tend_spares();
+    act(&mut fleet);
+    assert_eq!(states(&fleet, "p"), ["Moving"; 2]);
+}
+
+#[test]
+fn a_failover_counts_on_the_room_of_spares() {
+    let mut fleet = full_fleet();
+    fleet.command(Command::MarkSilent { cluster: id_of(&fleet, "c1") });
+    assert_eq!(made(&fleet, Purpose::Failover { cluster: name("c1") }).moves.len(), 2);
+}
+
+/// `a` and two spares fill `c0`, and version 3 needs the room of two tenants.
+fn fleet_that_grows() -> Fleet {
+    let mut fleet = stocked_fleet(3, 3);
+    assert!(takes_spare(&mut fleet, customer("a")));
+    fleet.observe("a", ObservedPhase::Running);
+    fleet.must(Ask::PutClass { class: Box::new(class("3", 200)) });
+    fleet
+}
+
+#[test]
+fn an_update_that_spares_prevent_succeeds_when_it_is_repeated() {
+    let mut fleet = fleet_that_grows();
+    let ask = Ask::UpdateTenant { spec: Box::new(TenantSpec { version: "3".to_owned(), ..spec("a") }), expected: None };
+    assert!(fleet.refused(ask.clone()).to_string().contains("repeat the request"));
+    (0..3).for_each(|_| fleet.tend_spares());
+    assert_eq!(fleet.spares().len(), 1);
+    fleet.must(ask);
+}
+
+#[test]
+fn a_roll_out_skips_no_tenant_for_the_room_of_spares() {
+    let mut fleet = fleet_that_grows();
+    let start = select(&fleet.state, &name("shop"), "3", Default::default(), |_| None).expect("a selection");
+    fleet.must(Ask::Rollout(RolloutAsk::Start(Box::new(start))));
+    (0..3).for_each(|_| fleet.tend_spares());
+    assert_eq!(fleet.tenant("a").spec.version, "3");
 }
 
 #[test]

@@ -131,7 +131,7 @@ impl TenantWork<'_> {
     }
 
     /// The name of a pod's first container; `None` if the pod does not run.
-    async fn first_container(&self, name: &str, uid: &str) -> Result<Option<String>, Failed> {
+    pub(super) async fn first_container(&self, name: &str, uid: &str) -> Result<Option<String>, Failed> {
         let pods: Api<Pod> = Api::namespaced(self.writer.client.clone(), &self.namespace);
         let Some(pod) = call_opt(&format!("Pod/{name}"), pods.get(name)).await? else { return Ok(None) };
         let is_running = pod.status.as_ref().and_then(|status| status.phase.as_deref()) == Some("Running");
@@ -140,23 +140,31 @@ impl TenantWork<'_> {
     }
 
     async fn run(&self, workload: &str, name: &str, container: &str, command: &[String], timeout: Duration) -> Result<(), Failed> {
+        let (what, ended) = self.command(workload, name, container, command);
+        let late = |_| Err(errors::retry(format!("{what} did not end within {} s", timeout.as_secs())));
+        tokio::time::timeout(timeout, ended).await.unwrap_or_else(late)
+    }
+
+    /// Returns the name of a command for messages, and the future that runs it.
+    pub(super) fn command(
+        &self,
+        workload: &str,
+        name: &str,
+        container: &str,
+        command: &[String],
+    ) -> (String, impl Future<Output = Result<(), Failed>> + use<>) {
         let pods: Api<Pod> = Api::namespaced(self.writer.client.clone(), &self.namespace);
         let shown = command.join(" ");
         info!(tenant = %self.desired.intent.name, pod = name, command = shown, "running a command of the class");
         let what = format!("{workload}: the command `{shown}` in pod {name}");
-        let params = AttachParams::default().container(container);
-        let ended = tokio::time::timeout(timeout, async {
-            let mut process = pods.exec(name, command, &params).await?;
+        let (name, command, params) = (name.to_owned(), command.to_vec(), AttachParams::default().container(container));
+        (what.clone(), async move {
+            let mut process = pods.exec(&name, command, &params).await.map_err(|error| errors::api_error(error, &what))?;
             let (errors, output, status) = (process.stderr(), process.stdout(), process.take_status());
             let status = async { if let Some(status) = status { status.await } else { None } };
             let (errors, _, status) = tokio::join!(first_bytes(errors), first_bytes(output), status);
-            Ok((errors, status))
-        });
-        match ended.await {
-            Ok(Ok((errors, status))) => result(&what, status.as_ref(), &errors),
-            Ok(Err(error)) => Err(errors::api_error(error, &what)),
-            Err(_) => Err(errors::retry(format!("{what} did not end within {} s", timeout.as_secs()))),
-        }
+            result(&what, status.as_ref(), &errors)
+        })
     }
 }
 

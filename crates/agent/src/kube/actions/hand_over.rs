@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 
 use super::created_secrets::replace_in_values;
 use super::work::TenantWork;
+use crate::backup::Original;
 use crate::interpreter::Failed;
 use crate::kube::copies::MOVE_MANAGER;
 use crate::kube::errors;
@@ -35,6 +36,8 @@ const EARLIER_VERSIONS: &str = "earlier-versions";
 const LOST_SECRETS: &str = "lost-secrets";
 /// The key for [`Record::upgraded`] and [`Record::ran_elsewhere`].
 const STARTS: &str = "starts";
+/// The key for [`Record::personalised`]. Most tenants have none.
+const PERSONALISED: &str = "personalised";
 
 impl TenantWork<'_> {
     /// The data of the tenant's generated secrets, together with the created secrets that move and the values of its ceded fields.
@@ -59,14 +62,18 @@ impl TenantWork<'_> {
         let record = self.read_record().await?;
         others.insert(EARLIER_VERSIONS.to_owned(), json!(record.earlier).to_string());
         others.insert(STARTS.to_owned(), json!([record.upgraded, self.has_run(&record)]).to_string());
+        others.extend((!record.personalised.is_empty()).then(|| (PERSONALISED.to_owned(), json!(record.personalised).to_string())));
         others.insert(LOST_SECRETS.to_owned(), json!(self.lost_secrets(&all).await?).to_string());
         all.insert(OTHERS.to_owned(), others);
         Ok(all)
     }
 
-    /// Operators write addresses into their Secrets. With the old namespace in them, a clone would use the original's database.
-    pub(crate) fn rename_namespace(&self, received: &mut SecretData, old: &str) {
-        received.get_mut(OTHERS).into_iter().for_each(|others| replace_in_values(others, old, &self.namespace));
+    /// Adapts the secrets of a backup that may be another tenant's.
+    pub(crate) fn adapt_received(&self, received: &mut SecretData, original: &Original) -> Result<(), Failed> {
+        let Some(others) = received.get_mut(OTHERS) else { return Ok(()) };
+        // Operators write addresses into their Secrets. With the old namespace in them, a clone would use the original's database.
+        replace_in_values(others, &original.namespace, &self.namespace);
+        if original.name == self.desired.intent.name.as_str() { Ok(()) } else { forget_jobs(others, &self.rendered()?.personal_jobs) }
     }
 
     /// Writes only the received Secrets that the agent has not generated.
@@ -118,6 +125,10 @@ impl TenantWork<'_> {
                     .await?;
             }
         }
+        let (known, personalised) = (self.read_record().await?, parsed(&others, PERSONALISED)?.unwrap_or_default());
+        if known.personalised != personalised {
+            self.write_record(&Record { personalised, ..known }).await?;
+        }
         self.update_record(true).await
     }
 
@@ -163,6 +174,14 @@ fn parsed<T: DeserializeOwned>(others: &BTreeMap<String, String>, key: &str) -> 
     others.get(key).map(|text| serde_json::from_str(text).map_err(unreadable)).transpose()
 }
 
+/// Removes Jobs from the received list of completed Jobs, so that they run again.
+fn forget_jobs(others: &mut BTreeMap<String, String>, names: &[String]) -> Result<(), Failed> {
+    let Some(mut completed) = parsed::<Vec<String>>(others, COMPLETED_JOBS)? else { return Ok(()) };
+    completed.retain(|name| !names.contains(name));
+    others.insert(COMPLETED_JOBS.to_owned(), json!(completed).to_string());
+    Ok(())
+}
+
 /// Refuses to send a generated secret that was changed by hand. The tenant might not start with it, and it would overwrite the last correct
 /// value in an old copy.
 fn check_unchanged(generated: &SecretData, record: &Record) -> Result<(), Failed> {
@@ -181,6 +200,13 @@ fn check_unchanged(generated: &SecretData, record: &Record) -> Result<(), Failed
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_clone_skips_only_the_jobs_that_do_not_personalise_it() {
+        let mut others = BTreeMap::from([(COMPLETED_JOBS.to_owned(), json!(["migrate", "welcome"]).to_string())]);
+        forget_jobs(&mut others, &["welcome".to_owned()]).unwrap();
+        assert_eq!(parsed(&others, COMPLETED_JOBS), Ok(Some(vec!["migrate".to_owned()])));
+    }
 
     #[test]
     fn a_generated_secret_that_was_changed_by_hand_is_not_sent() {

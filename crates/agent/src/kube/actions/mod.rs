@@ -3,7 +3,7 @@
 //! Modules in reading order; each module uses only earlier modules: `stop_timers`, `writer` (writes objects), `pull_secret`, `work` (a tenant with
 //! everything that its actions need), `shared_disks` and `reattach` (disks that two clusters reach), `certificates` (keeps their Secrets),
 //! `record` (what was created), `hooks`, `operators` (their resources and claims), `prune` (deletes objects that are no longer rendered),
-//! `failed_steps` and `exec` (the steps of a stop),
+//! `failed_steps` and `exec` (the steps of a stop), `personalise`,
 //! `diff` (what `put` would change), `jobs`, `before_stop` (ceded values that a stop overwrites), `stop`, `successors`, `start_order`, `put` (a part's
 //! objects), `namespace`, `first_mount`, `given_secrets`, `secrets`, `volumes`, `receive` (from another cluster), `ceded` (values that move
 //! with a tenant), `unchangeable`, `created_secrets`, `kept_secrets`, `hand_over` (to another cluster), and this module (which method
@@ -22,6 +22,7 @@ mod operators;
 mod prune;
 mod failed_steps;
 mod exec;
+mod personalise;
 mod diff;
 mod jobs;
 mod before_stop;
@@ -64,6 +65,7 @@ impl TenantWork<'_> {
             | Action::Unroute
             | Action::Stop
             | Action::SettleDisks
+            | Action::Personalise
             | Action::DeleteVolumes => {}
         }
         // For all other actions, the namespace must still be claimed in the epoch of the intent. Another agent with a newer intent may have
@@ -96,7 +98,11 @@ impl TenantWork<'_> {
             Action::MakeVolume(name) => self.make_volume(name).await,
             Action::GrowVolume(name) => self.grow_volume(name).await,
             Action::Unroute => self.unroute().await,
-            Action::Stop => self.stop().await,
+            Action::Stop => {
+                self.forget_command();
+                self.stop().await
+            }
+            Action::Personalise => self.personalise().await,
             Action::DeleteVolumes => self.delete_claims().await,
             Action::SettleDisks if may_bind_disks(&self.desired.intent) => {
                 self.settle_disks(true).await?;

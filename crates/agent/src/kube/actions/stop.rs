@@ -78,7 +78,8 @@ impl TenantWork<'_> {
             | Action::GrowVolume(_)
             | Action::DeleteVolumes
             | Action::Delete
-            | Action::SettleDisks => true,
+            | Action::SettleDisks
+            | Action::Personalise => true,
         }
     }
 

@@ -2,12 +2,15 @@
 //! users of `kubectl`. If any other manager owns a field, the write is refused.
 
 use std::collections::HashMap;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 
 use kube::api::{DeleteParams, DynamicObject, Patch, PatchParams, Preconditions};
 use kube::{Api, Client};
-use roadstead_class::ObjectId;
+use roadstead_class::{Exec, ObjectId};
+use roadstead_core::model::TenantId;
 use serde_json::Value;
+use tokio::task::JoinSet;
 
 use super::stop_timers::StopTimers;
 use crate::interpreter::Failed;
@@ -26,11 +29,20 @@ pub(crate) struct Writer {
     pub(crate) store: Arc<Store>,
     pub(crate) drift: Drift,
     pub(crate) stop_timers: StopTimers,
+    pub(crate) commands: Mutex<HashMap<TenantId, RunningCommand>>,
     pub(crate) notices: Notices,
     /// Secrets of the template namespace by name, as last read. With this cache, one request is enough for all copies of a secret.
     pub(crate) templates: Mutex<HashMap<String, TemplateSecret>>,
     /// Namespace and name of the Secret with which nodes pull Roadstead's image.
     pub(crate) pull_secret: Option<(String, String)>,
+}
+
+/// A command that personalises a tenant.
+pub(crate) struct RunningCommand {
+    pub(super) command: Exec,
+    pub(super) task: JoinSet<Result<(), Failed>>,
+    /// Set before the engine is told of the end.
+    pub(super) has_ended: Arc<AtomicBool>,
 }
 
 /// A secret that tenants' secrets are copied from.

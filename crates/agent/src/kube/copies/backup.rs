@@ -22,7 +22,7 @@ use super::stand_ins::{self, StandIns};
 use super::totals::Meter;
 use super::volumes::{self, MovingVolume, SAVED_ANNOTATION, is_bound, is_in_the_way, is_replacement, may_have_data};
 use super::{MOVE_MANAGER, MoveSettings, guard, manifests};
-use crate::backup::{Call, Contents, Credentials, Hook, Job, Sizes, TenantData};
+use crate::backup::{Call, Contents, Credentials, Hook, Job, Original, Sizes, TenantData};
 use crate::interpreter::{DesiredTenant, Failed};
 use crate::kube::actions::TenantWork;
 use crate::kube::cluster::KubeInterpreter;
@@ -275,7 +275,7 @@ impl TenantData for Claims {
         self.mount(&self.listed.0.clone(), &empty, true).await.map(|()| true)
     }
 
-    async fn receive(&mut self, contents: &Contents, sizes: &Sizes, old_namespace: Option<String>) -> Result<Vec<String>, Failed> {
+    async fn receive(&mut self, contents: &Contents, sizes: &Sizes, original: Option<Original>) -> Result<Vec<String>, Failed> {
         let parsed = serde_json::from_value(json!([Vec::from_iter(contents.volumes.values()), contents.secrets]));
         let (mut all, mut secrets): (Vec<MovingVolume>, SecretData) =
             parsed.map_err(|_| Failed::Refused("this is no backup of a Kubernetes cluster".to_owned()))?;
@@ -294,9 +294,7 @@ impl TenantData for Claims {
         let later = volumes::list(&record, &[], &claims, &self.settings.storage)?;
         self.mount(&[all, later.clone()].concat(), &StandIns::new(), false).await?;
         let work = TenantWork::new(&self.pods.writer, &self.desired);
-        if let Some(old) = old_namespace {
-            work.rename_namespace(&mut secrets, &old);
-        }
+        original.map(|original| work.adapt_received(&mut secrets, &original)).transpose()?;
         work.put_received_secrets(&secrets).await?;
         Ok(later.into_iter().map(|volume| volume.name).collect())
     }

@@ -109,6 +109,7 @@ pub(crate) fn compare(cluster: &ClusterState, desired: &DesiredTenant, namespace
         || ns.pods.values().any(|pod| pod.may_be_starting(jiff::Timestamp::now().as_second()));
     seen.has_gate = rendered.is_some_and(|rendered| matches!(rendered.gate, Some(Ok(_)))) && gated::has_gate(cluster, ns);
     seen.may_sleep = gated::leads_to_shared_gate(cluster, ns);
+    seen.open_command = ns.record.as_ref().zip(rendered).and_then(|(record, rendered)| record.personalised.waits_for(rendered));
     seen.has_running_job = ns.pods.values().any(|pod| pod.owner.starts_with("Job/") && !pod.ended && !pod.deleting);
     seen.has_operator_claims = rendered.is_some_and(Rendered::moves_operator_claims) && operators::claims(ns).next().is_some();
     seen.class_mark = ns.object.as_ref().and_then(|object| object.class_mark.clone());

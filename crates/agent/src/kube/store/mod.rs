@@ -109,6 +109,11 @@ impl Store {
         });
     }
 
+    /// Lets the engine observe a tenant again, although none of its objects has changed.
+    pub(crate) fn observe_again(&self, tenant: TenantId) {
+        self.notify([tenant], false);
+    }
+
     /// Changes one namespace.
     pub(crate) fn change_namespace(&self, name: &str, change: impl FnOnce(&mut NamespaceState)) {
         let mut cluster = self.write();

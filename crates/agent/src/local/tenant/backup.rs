@@ -1,7 +1,6 @@
 //! What a backup takes from a tenant's folder, and how a restore puts it back.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::os::unix::process::CommandExt;
 
 use k8s_openapi::ByteString;
 use roadstead_core::model::Name;
@@ -10,11 +9,11 @@ use roadstead_core::model::secret::is_key;
 use serde_json::json;
 use tokio::process::Command;
 
+use super::Tenant;
 use super::execute::io_failed;
-use super::{Tenant, log};
+use super::kept_values::PERSONALISED;
 use crate::backup::Contents;
 use crate::interpreter::{DesiredTenant, Failed};
-use crate::local::mark::Mark;
 use crate::local::record::write_whole;
 use crate::local::secrets;
 
@@ -37,18 +36,15 @@ impl Tenant {
             contents.secrets[name] =
                 values.into_iter().filter(|(key, _)| keys.contains(key)).map(|(key, value)| (key, json!(ByteString(value)))).collect();
         }
+        if !self.personalised().is_empty() {
+            contents.secrets[PERSONALISED] = json!(self.personalised());
+        }
         Ok(contents)
     }
 
-    /// The class's hook, with the folder and the variables of the process that has the name of its workload; `None` without that process.
+    /// The class's hook; `None` if its workload has no process.
     pub(in crate::local) fn backup_hook(&self, desired: &DesiredTenant) -> Option<Command> {
-        let hook = desired.rendered.as_ref().ok()?.backup_hook.as_ref()?;
-        let (name, process) = self.processes.get_key_value(hook.target.split_once('/')?.1)?;
-        // As in a pod, the hook survives a dead agent, and ends with the workload.
-        let mut command = std::process::Command::new("sh");
-        command.args(["-c", r#"trap "" PIPE; exec "$@""#, "hook"]).args(&hook.run).envs(&process.program.env).current_dir(&self.folder);
-        Mark::of(&log(&self.folder, name)).ok()?.put_on(command.process_group(0));
-        Some(command.into())
+        self.command(desired.rendered.as_ref().ok()?.backup_hook.as_ref()?).map(Command::from)
     }
 
     pub(in crate::local) fn receive(&mut self, intent: &TenantIntent, contents: &Contents) -> Result<Vec<String>, Failed> {
@@ -57,7 +53,10 @@ impl Tenant {
             return Err(Failed::Refused("refusing to overwrite volumes that the tenant may have used".to_owned()));
         }
         let foreign = || Failed::Refused("this is no backup of a local cluster".to_owned());
-        let generated: Generated = serde_json::from_value(contents.secrets.clone()).map_err(|_| foreign())?;
+        let mut all = contents.secrets.clone();
+        let personalised = all.as_object_mut().and_then(|all| all.remove(PERSONALISED)).map(serde_json::from_value);
+        let personalised = personalised.transpose().map_err(|_| foreign())?.unwrap_or_default();
+        let generated: Generated = serde_json::from_value(all).map_err(|_| foreign())?;
         for name in contents.volumes.keys() {
             if self.record.volumes.get(name).is_some_and(|volume| !self.has_volume(name, volume)) {
                 self.record.volumes.remove(name);
@@ -71,6 +70,9 @@ impl Tenant {
             secrets::write(&self.secret(name.as_str()), &values).map_err(unwritten)?;
         }
         write_whole(&self.generated_file(), json!(keys).to_string().as_bytes()).map_err(unwritten)?;
+        if personalised != self.personalised() {
+            self.record_personalised(&personalised).map_err(unwritten)?;
+        }
         self.record_received_secrets();
         self.save()?;
         let later =

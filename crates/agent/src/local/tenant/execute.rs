@@ -289,6 +289,7 @@ impl Tenant {
         for name in self.processes.keys().cloned().collect::<Vec<_>>() {
             self.end_process(&name, grace(&name))?;
         }
+        let _ended_with_its_workload = self.running_command.take().map(|(_, mut child)| child.kill().and_then(|()| child.wait()));
         self.record.workloads = None;
         self.save().map(|()| late)
     }
@@ -300,8 +301,23 @@ impl Tenant {
         self.record.stop_order = names.map(|name| (name.to_owned(), grace_period(rendered, name))).collect();
     }
 
+    /// Starts the processes that [`Self::end_processes`] has ended, without an intent. Returns whether the tenant was last told to run.
+    pub(in crate::local) fn start_as_recorded(&mut self) -> bool {
+        let Some(workloads) = self.record.workloads.as_ref().filter(|_| self.folder.join(record::FILE).exists()) else { return false };
+        let is_left = std::mem::take(&mut self.is_left);
+        for (name, started) in workloads.iter().filter(|_| is_left) {
+            if !self.processes.contains_key(name)
+                && let Ok(process) = Process::start(started.program.clone(), &self.folder, &log(&self.folder, name))
+            {
+                self.processes.insert(name.clone(), process);
+            }
+        }
+        true
+    }
+
     /// Ends all processes but keeps them in the record, so that the next agent starts them again.
     pub(in crate::local) fn end_processes(&mut self) {
+        self.is_left = false;
         let others: Vec<_> = self.processes.keys().map(|name| (name.clone(), GRACE_PERIOD)).collect();
         for (name, within) in self.record.stop_order.clone().into_iter().chain(others) {
             if self

@@ -1,7 +1,8 @@
 //! Protects generated values, and writes the secrets that callers give to a tenant.
 //!
 //! A file in the folder of secrets lists the generated keys, so the list moves with the tenant. A later version of the class may drop a
-//! generated key, but neither a text nor a given secret overwrites its value.
+//! generated key, but neither a text nor a given secret overwrites its value. Another file there lists the commands that have personalised
+//! the tenant.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -16,14 +17,25 @@ use crate::given_secrets::{self, Change, Existing};
 use crate::interpreter::{DesiredTenant, Failed};
 use crate::local::record::write_whole;
 use crate::local::secrets::{self, has_keys};
+use crate::personalised::Personalised;
 
 /// The generated keys, by the name of their secret.
 type GeneratedKeys = BTreeMap<String, BTreeSet<String>>;
 
 /// The file with the [`GeneratedKeys`]. No secret can have this name.
 const FILE: &str = ".generated";
+/// The file with the tenant's [`Personalised`]. It moves with the folder of secrets, and no secret can have this name.
+pub(super) const PERSONALISED: &str = ".personalised";
 
 impl Tenant {
+    pub(super) fn personalised(&self) -> Personalised {
+        fs::read(self.secret(PERSONALISED)).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
+    }
+
+    pub(super) fn record_personalised(&self, personalised: &Personalised) -> io::Result<()> {
+        write_whole(&self.secret(PERSONALISED), &serde_json::to_vec(personalised)?)
+    }
+
     pub(super) fn generated_file(&self) -> PathBuf {
         self.secret(FILE)
     }

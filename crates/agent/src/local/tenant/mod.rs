@@ -1,9 +1,11 @@
-//! One tenant's folder and its processes. Modules in reading order: this module (what exists), `kept_values` (generated and given secrets), `observe` (compares the existing files and
-//! processes with the intent), `execute` (actions), `diff` (what would change), `requests` (what the gate should do), `backup`.
+//! One tenant's folder and its processes. Modules in reading order: this module (what exists), `kept_values` (generated and given secrets),
+//! `observe` (compares the existing files and processes with the intent), `execute` (actions), `commands`,
+//! `diff` (what would change), `requests` (what the gate should do), `backup`.
 
 mod kept_values;
 mod observe;
 mod execute;
+mod commands;
 mod diff;
 mod requests;
 mod backup;
@@ -13,9 +15,10 @@ use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::process::Child;
 use std::time::UNIX_EPOCH;
 
-use roadstead_class::{LocalProcess, Rendered, SecretPlan, SecretSource, first_name};
+use roadstead_class::{Exec, LocalProcess, Rendered, SecretPlan, SecretSource, first_name};
 use roadstead_core::model::intent::TenantIntent;
 
 use super::process::{Health, Process, Program};
@@ -40,6 +43,10 @@ pub(super) struct Tenant {
     originals: BTreeSet<String>,
     /// The workloads whose processes were killed after their grace period, since processes were last started.
     pub(super) killed: Vec<String>,
+    /// Whether an earlier agent has left the tenant, and this agent has not started or ended the recorded processes yet.
+    is_left: bool,
+    /// The command that personalises the tenant now.
+    running_command: Option<(Exec, Child)>,
 }
 
 /// What exists in a tenant's folder.
@@ -53,6 +60,7 @@ pub(super) struct Findings {
     /// A hash of each original of a copied secret; `None` if the original does not exist.
     originals: BTreeMap<String, Option<String>>,
     health: BTreeMap<String, Health>,
+    command_runs: bool,
 }
 
 impl Tenant {
@@ -60,15 +68,30 @@ impl Tenant {
         self.folder.file_name().unwrap_or_default().to_string_lossy().into_owned()
     }
 
+    /// The tenant's name as far as its folder shows it. A long name is shortened.
+    pub(super) fn name(&self) -> String {
+        let of_folder = || self.folder_name().rsplit_once('-').map(|(name, _)| name.to_owned()).unwrap_or_default();
+        self.record.later_name.as_ref().map_or_else(of_folder, ToString::to_string)
+    }
+
     /// Creates a tenant without a folder and processes.
     pub(super) fn new(folder: PathBuf, templates: PathBuf) -> Self {
-        Self { folder, templates, record: Record::default(), processes: BTreeMap::new(), originals: BTreeSet::new(), killed: Vec::new() }
+        Self {
+            folder,
+            templates,
+            record: Record::default(),
+            processes: BTreeMap::new(),
+            originals: BTreeSet::new(),
+            killed: Vec::new(),
+            is_left: false,
+            running_command: None,
+        }
     }
 
     /// Loads an existing tenant, and adopts its processes that still run.
     pub(super) fn load(folder: PathBuf, templates: PathBuf) -> io::Result<Self> {
         let record = Record::read(&folder)?;
-        let mut tenant = Self { record, ..Self::new(folder, templates) };
+        let mut tenant = Self { record, is_left: true, ..Self::new(folder, templates) };
         for (name, started) in tenant.record.workloads.iter().flatten() {
             let log = log(&tenant.folder, name);
             if let Some(process) = started.identity.and_then(|identity| Process::adopt(started.program.clone(), identity, &log)) {
@@ -110,7 +133,8 @@ impl Tenant {
             Some(secrets::digest([(from.as_str(), Some(contents))].into_iter()))
         };
         let originals = self.originals.iter().map(|from| (from.clone(), hash(from))).collect();
-        Findings { exists, volumes, secrets, originals, health }
+        let command_runs = self.running_command.as_mut().is_some_and(|(_, child)| matches!(child.try_wait(), Ok(None)));
+        Findings { exists, volumes, secrets, originals, health, command_runs }
     }
 
     pub(super) fn volume(&self, name: &str) -> PathBuf {

@@ -13,6 +13,7 @@ use crate::given_secrets;
 use crate::interpreter::DesiredTenant;
 use crate::local::process::{Health, Program};
 use crate::local::secrets::{self, has_keys};
+use crate::personalised::await_command;
 
 impl Tenant {
     /// Compares what exists with the desired state. Without `desired`, only returns what exists.
@@ -51,7 +52,7 @@ impl Tenant {
         let restarted = self.processes.iter().filter(|(_, process)| process.restarts > 0);
         let restarts = restarted.map(|(name, process)| (format!("process {name}"), process.restarts)).collect();
         let rendered = desired.and_then(|desired| desired.rendered.as_deref().ok());
-        TenantSeen {
+        let mut seen = TenantSeen {
             namespace,
             parts,
             volumes,
@@ -59,6 +60,7 @@ impl Tenant {
             receiving,
             handed_over,
             class_mark,
+            open_command: rendered.filter(|it| !it.personal_commands.is_empty()).and_then(|it| self.personalised().waits_for(it)),
             warning,
             restarts,
             may_crash_at_start: rendered.is_some_and(Rendered::starts_slowly)
@@ -66,7 +68,11 @@ impl Tenant {
             rendering: rendered.map(|rendered| BuildHasherDefault::<DefaultHasher>::default().hash_one(&rendered.digest)),
             time_to_prove: rendered.map(|it| it.time_to_prove_locally()).unwrap_or_default(),
             ..TenantSeen::default()
+        };
+        if findings.command_runs {
+            await_command(&mut seen);
         }
+        seen
     }
 
     /// A problem with a secret that does not keep the tenant from running.

@@ -346,12 +346,15 @@ pub(super) fn sentence(migration: &v1::Migration) -> String {
     let has_no_copy = ways::are_all_handed_over(&migration.volumes);
     let runs = match (migration.hibernated, migration.unready) {
         (true, _) => "is hibernated",
+        (false, _) if migration.asleep => "sleeps",
         (false, true) => "is not ready",
         (false, false) => "runs",
     };
     match migration.stage() {
         v1::MigrationStage::Quiesce if migration.hibernated => format!("is hibernated; {source} confirms that it is stopped"),
         v1::MigrationStage::Activate if migration.hibernated => format!("belongs to {target}, and stays hibernated"),
+        v1::MigrationStage::Quiesce if migration.asleep => format!("sleeps; {source} confirms that it is stopped"),
+        v1::MigrationStage::Activate if migration.asleep => format!("belongs to {target}, and starts there at its next request"),
         v1::MigrationStage::PreCopy if has_no_copy => format!("{runs} in {source} while {target} prepares to attach its disks"),
         v1::MigrationStage::FinalCopy if has_no_copy => format!("is stopped while its disks are handed over to {target}"),
         v1::MigrationStage::Soak if has_no_copy => format!("{runs} in {target} with the same disks; it can still return to {source}"),

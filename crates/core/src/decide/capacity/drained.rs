@@ -142,7 +142,7 @@ impl WorkingCopy {
 
 /// The sleepers that the rebalancer would move out of own clusters in which too many are awake: enough to cover the excess. Without the
 /// rebalancer, no sleeper would use the rented room.
-fn surplus_sleepers(state: &State) -> Vec<Tenant> {
+pub(in crate::decide) fn surplus_sleepers(state: &State) -> Vec<Tenant> {
     let (ledger, mut surplus) = (state.ledger(), Vec::new());
     let own = state.clusters().filter(|it| state.plan_policy().rebalancer.mode == RebalancerMode::Apply && it.rented.is_none());
     for cluster in own.filter(|it| !it.spec.draining).map(|it| it.id).filter(|id| too_many_awake(state, *id).is_some()) {

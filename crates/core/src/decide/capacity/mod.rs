@@ -16,5 +16,6 @@ mod give_back;
 mod renting;
 mod pass;
 
+pub(super) use drained::surplus_sleepers;
 pub(super) use pass::decide_capacity;
 pub(super) use renting::Renting;

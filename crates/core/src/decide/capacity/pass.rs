@@ -11,6 +11,7 @@ use crate::ledger::Ledger;
 use crate::model::capacity::{CapacityAsk, CapacityCommand, OrderStage, PoolReport};
 use crate::model::{Command, FeatureLevel, Millis, Tenant, TenantSpec, Timestamp, WhenShort};
 use crate::rules::capacity::{check_capacity_ask, held_report, is_new_order_report, overrun_clusters};
+use crate::rules::spare::without_spares;
 use crate::rules::{self, quota_reason};
 use crate::state::State;
 
@@ -64,7 +65,7 @@ impl WorkingCopy {
 
     fn follow_demand(&mut self, state: &State, now: Timestamp) -> Vec<CapacityCommand> {
         // Spares yield their room, so they are no reason to rent.
-        let ledger = self.ledger_without_spares(state, now);
+        let ledger = without_spares(state, &self.ledger, now);
         let waiting = self.waiting_for_capacity(state, &ledger);
         let drained = self.drained_without_room(state, &ledger, now);
         let expected = Expected::new(state, &ledger, &mut self.renting.measured, now);

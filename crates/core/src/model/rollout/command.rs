@@ -136,7 +136,7 @@ pub enum RolloutStep {
     BeginCohort(u8),
     /// End the roll-out.
     Finish,
-    /// Wait for an unverified member that should run now. Requires [`crate::model::FeatureLevel::FAILED_VERSIONS`].
+    /// Wait for an unverified member that should run now, and wake a member that may sleep. Requires [`crate::model::FeatureLevel::FAILED_VERSIONS`].
     Await(TenantId),
     /// Request the backup of a waiting member; in an undo, begin its restore. Requires [`crate::model::FeatureLevel::RECOVERY`].
     Backup(TenantId),

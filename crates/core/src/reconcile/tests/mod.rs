@@ -93,7 +93,9 @@ fn carry_out(wanted: &TenantIntent, seen: &mut TenantSeen, action: &Action) {
             let size = wanted.volumes.iter().find(|intent| intent.name == *volume).unwrap().size.0;
             assert!(matches!(seen.volumes.insert(volume.clone(), present(size)), Some(VolumeSeen::Present { bytes, .. }) if bytes < size));
         }
-        Action::SettleDisks | Action::DeleteVolumes => panic!("these tenants have no shared disks and no gates"),
+        Action::SettleDisks | Action::DeleteVolumes | Action::Personalise => {
+            panic!("these tenants have no shared disks, gates or commands")
+        }
         Action::Unroute => drop(seen.parts.remove(&Part::Routes)),
         Action::Stop => {
             seen.parts.remove(&Part::Workloads);

@@ -7,7 +7,7 @@ use crate::model::sleep::{Activity, Decided, Order};
 use crate::model::{Millis, ObservedPhase, Role, Timestamp};
 use crate::reconcile::sleep::{Sleeper, UseSeen, WAKING_AT_ONCE, wake_in_turn};
 use crate::reconcile::step::step;
-use crate::reconcile::{Action, Condition, NamespaceSeen, Part, PartSeen, TenantSeen, VolumeSeen, observed_phase};
+use crate::reconcile::{Action, ClassMark, Condition, NamespaceSeen, Part, PartSeen, TenantSeen, VolumeSeen, observed_phase};
 
 /// A running tenant with an idle time of a minute.
 struct Case {
@@ -158,4 +158,33 @@ fn an_order_to_wake_is_answered_when_the_tenant_is_ready() {
     assert_ne!(case.sleeper.report().1, epoch(7));
     case.seen.parts.insert(Part::Workloads, PartSeen::Ready);
     assert_eq!((case.after(1), case.sleeper.report().1), (Decided::Awake, epoch(7)));
+}
+
+#[test]
+fn a_tenant_that_was_ordered_to_wake_stays_awake_until_the_answer_has_arrived() {
+    let mut case = Case::new(false);
+    case.wanted.sleep.order = Some((epoch(7), Order::Wake));
+    assert_eq!([case.after(1), case.after(600)], [Decided::Awake; 2]);
+    case.wanted.sleep.order = None;
+    assert_eq!(case.after(61), Decided::Asleep);
+}
+
+#[test]
+fn a_tenant_with_a_short_idle_time_stays_awake_until_its_proof_can_be_reported() {
+    let mut case = Case::new(false);
+    case.seen.class_mark = Some(ClassMark { set_at: epoch(1), class: "shop@2".to_owned() });
+    case.wanted.restore.class_set_at = epoch(1);
+    (case.seen.time_to_prove, case.uses.after) = (Millis::from_secs(8), Millis::from_secs(1));
+    assert_eq!([case.after(12), case.after(1)], [Decided::Awake, Decided::Asleep]);
+}
+
+#[test]
+fn a_command_personalises_a_tenant_when_its_workloads_are_ready_and_after_its_routes() {
+    let Case { wanted, mut seen, .. } = Case::new(false);
+    seen.open_command = Some("it runs".to_owned());
+    assert_eq!(step(&wanted, &seen).condition, Condition::Progressing("it runs".to_owned()));
+    seen.parts.insert(Part::Routes, PartSeen::Differs);
+    assert_eq!(step(&wanted, &seen).actions, [Action::Put(Part::Routes), Action::Personalise]);
+    seen.parts.insert(Part::Workloads, PartSeen::Waits(String::new()));
+    assert_eq!(step(&wanted, &seen).actions, [Action::Put(Part::Routes)]);
 }

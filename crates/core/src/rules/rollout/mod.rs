@@ -31,7 +31,6 @@ pub use next::{Delay, MAX_CHANGING_PER_CLUSTER, delay, move_wait};
 pub use progress::{Counts, Progress};
 pub use restored::{Diverged, diverged_from, left_by_restore};
 pub use select::{MAX_LISTED, MAX_MEMBERS, select, select_undo, select_with_retry};
-pub use sleepers::awaits_release;
 pub use versions::later_versions;
 
 pub(crate) use failed::{failed_versions, is_broken};
@@ -39,5 +38,6 @@ pub(crate) use health::{has_trouble, is_troubled, reports_readiness, silent_clus
 pub(crate) use next::{Silences, holds_repair_back, holds_rollout_back, next_steps};
 pub(crate) use progress::soaking_members;
 pub(crate) use reports::{member_becoming_idle, member_becoming_ready, proves_version};
+pub(crate) use select::spec_with;
 pub(crate) use sleepers::stays_asleep;
 pub(crate) use start::{check_keeps_rollout, check_no_rollout, check_rollout_control, check_rollout_start, check_rollout_stop};

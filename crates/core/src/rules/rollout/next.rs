@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use super::evidence::TIME_TO_PROVE;
 use super::select::spec_with;
-use super::sleepers::{held_sleepers, stays_asleep};
+use super::sleepers::{held_sleepers, once_awake, stays_asleep};
 use super::versions::fingerprint;
 use super::{
     Evidence, Prepared, Progress, evidence, is_broken, is_stopped_by_move, is_troubled, prepared, reports_readiness, silent_cluster,
@@ -251,6 +251,9 @@ fn change_members(state: &State, rollout: &Rollout, held: &[TenantId], now: Time
                 is_on_trial |= was_broken(id) && !stays_asleep(state, rollout, id);
                 steps.extend(match (change(state, rollout, member, &tenant), prepared(state, rollout, &tenant, now)) {
                     (step @ RolloutStep::Skip(..), _) if state.restore_of(id).is_none() => Some(step),
+                    (step, Ok(Prepared::Yes(_))) if reports_readiness(state, &tenant) && !was_broken(id) => {
+                        once_awake(state, rollout, id, step)
+                    }
                     (step, Ok(Prepared::Yes(_))) => Some(step),
                     (_, Ok(Prepared::Needs(_))) => Some(RolloutStep::Backup(id)),
                     (_, Ok(Prepared::Waits)) => None,

@@ -14,6 +14,7 @@ use crate::model::{
     EventKind, FeatureLevel, Kind, MAX_WHY_BYTES, Name, Rejection, SpecChange, Tenant, TenantId, TenantSpec, leader_principal, one_line,
 };
 use crate::rules::migration::update_wait;
+use crate::rules::spare::without_spares;
 use crate::rules::{check_update, find_class, resolve};
 use crate::state::State;
 
@@ -164,7 +165,7 @@ fn share_of(tenants: usize, share: BasisPoints) -> usize {
 }
 
 /// A tenant's spec with another version. While a move is in the way, it cannot be checked whether the tenant fits.
-pub(super) fn spec_with(state: &State, ledger: &Ledger, tenant: &Tenant, version: &str) -> Result<TenantSpec, Rejection> {
+pub(crate) fn spec_with(state: &State, ledger: &Ledger, tenant: &Tenant, version: &str) -> Result<TenantSpec, Rejection> {
     check_not_diverged(state, tenant, version)?;
     let mut spec = TenantSpec { version: version.to_owned(), ..tenant.spec.clone() };
     resolve(state, &mut spec)?;
@@ -197,7 +198,14 @@ struct Selection<'a, F> {
 
 impl<'a, F: FnMut(&TenantSpec) -> Option<String>> Selection<'a, F> {
     fn new(state: &'a State, refusal: F) -> Self {
-        Self { state, ledger: state.ledger().clone(), refusal, members: Vec::new(), skipped: 0, is_repeated: false }
+        Self {
+            state,
+            ledger: without_spares(state, state.ledger(), state.time()),
+            refusal,
+            members: Vec::new(),
+            skipped: 0,
+            is_repeated: false,
+        }
     }
 
     /// Adds a member. Returns whether it can get the version.

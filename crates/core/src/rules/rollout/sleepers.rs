@@ -2,9 +2,12 @@
 //!
 //! A roll-out wakes only the sleepers that it needs as evidence. The others are released when the last cohort has passed, so a roll-out that
 //! stops never reaches them. They then get the version without waking, and start with it.
+//!
+//! A sleeper that is needed as evidence first starts with its present version. Its old pods then serve it if the new version fails.
 
 use crate::model::TenantId;
-use crate::model::rollout::{MemberStatus, Rollout};
+use crate::model::rollout::{MemberStatus, Rollout, RolloutStep};
+use crate::model::sleep::Order;
 use crate::state::State;
 
 /// The first of several cohorts wakes sleepers until it has tried this many tenants. More could use up the room that a pool reserves for
@@ -18,8 +21,7 @@ pub(super) fn has_released_sleepers(state: &State, rollout: &Rollout) -> bool {
 
 /// Whether a waiting member is held back because it sleeps. A member that has woken during the present cohort waits for the next cohort: in a
 /// large class, some tenant has always just woken, and the soak time would never end.
-#[must_use]
-pub fn awaits_release(state: &State, rollout: &Rollout, id: TenantId) -> bool {
+pub(super) fn awaits_release(state: &State, rollout: &Rollout, id: TenantId) -> bool {
     let has_slept = state.sleep_of(id).is_some_and(|sleep| sleep.is_asleep || sleep.since > rollout.state_since);
     has_slept && !has_released_sleepers(state, rollout)
 }
@@ -27,6 +29,17 @@ pub fn awaits_release(state: &State, rollout: &Rollout, id: TenantId) -> bool {
 /// Whether a member gets its version without waking.
 pub(crate) fn stays_asleep(state: &State, rollout: &Rollout, id: TenantId) -> bool {
     state.is_asleep(id) && has_released_sleepers(state, rollout)
+}
+
+/// The step for a member whose turn has come: `change`, unless the member must wake first.
+pub(super) fn once_awake(state: &State, rollout: &Rollout, id: TenantId, change: RolloutStep) -> Option<RolloutStep> {
+    match state.sleep_of(id) {
+        // A blocked tenant may be unable to start with its present version.
+        _ if stays_asleep(state, rollout, id) || rollout.is_undo || state.is_blocked(id) => Some(change),
+        Some(sleep) if matches!(sleep.order, Some((_, Order::Wake))) => None,
+        Some(sleep) if sleep.is_asleep || sleep.order.is_some() => Some(RolloutStep::Await(id)),
+        Some(_) | None => Some(change),
+    }
 }
 
 /// The members of the cohorts that have begun which are not changed now, sorted by uid.

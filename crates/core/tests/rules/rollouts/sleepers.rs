@@ -20,8 +20,19 @@ fn woken(fleet: &Fleet) -> Vec<String> {
     all.filter(|tenant| fleet.open_order(tenant) == Some(Order::Wake)).collect()
 }
 
+/// The agents start the sleepers that have the order to wake, and the leader acts.
+fn wake(fleet: &mut Fleet) {
+    for tenant in woken(fleet) {
+        if fleet.state.is_asleep(fleet.tenant(&tenant).id) {
+            fleet.report_sleep(&tenant, Activity::Awake);
+        }
+    }
+    pass(fleet, 1);
+}
+
 /// The agents wake these tenants and report them as ready. Returns their number.
 fn prove(fleet: &mut Fleet) -> usize {
+    wake(fleet);
     let tenants = woken(fleet);
     for tenant in &tenants {
         fleet.report_sleep(tenant, Activity::Awake);
@@ -35,10 +46,32 @@ fn prove(fleet: &mut Fleet) -> usize {
 fn only_canaries_are_woken_and_the_other_sleepers_get_the_version_last() {
     let mut fleet = sleepy_fleet(20, 0);
     start(&mut fleet, "2", cohorts("10%,50%,100%"));
-    assert_eq!((having(&fleet, "2").len(), prove(&mut fleet)), (2, 2));
-    assert_eq!((having(&fleet, "2").len(), prove(&mut fleet)), (3, 1), "the second cohort needs evidence too");
+    assert_eq!((prove(&mut fleet), having(&fleet, "2").len()), (2, 2));
+    assert_eq!(prove(&mut fleet), 1, "the second cohort needs evidence too");
     assert_eq!((state(&fleet), counts(&fleet).unverified, having(&fleet, "2").len()), (RolloutState::Done, 17, 20));
     assert_eq!(woken(&fleet), [""; 0]);
+}
+
+#[test]
+fn a_sleeping_canary_gets_the_version_only_when_it_runs_with_its_old_one() {
+    let mut fleet = sleepy_fleet(2, 0);
+    start(&mut fleet, "2", cohorts("50%,100%"));
+    let canary = woken(&fleet).remove(0);
+    fleet.must(fleet.sleep_report(&canary, Activity::Awake, Default::default()));
+    pass(&mut fleet, 30);
+    assert_eq!(having(&fleet, "2"), [""; 0], "its start is not over before its agent has answered the order");
+    fleet.report_sleep(&canary, Activity::Awake);
+    pass(&mut fleet, 1);
+    assert_eq!(having(&fleet, "2"), [canary]);
+}
+
+#[test]
+fn a_canary_that_cannot_wake_with_its_old_version_gets_the_new_one() {
+    let mut fleet = sleepy_fleet(2, 0);
+    start(&mut fleet, "2", cohorts("50%,100%"));
+    let canary = woken(&fleet).remove(0);
+    block(&mut fleet, &canary);
+    assert_eq!(having(&fleet, "2"), [canary]);
 }
 
 #[test]
@@ -59,6 +92,7 @@ fn a_large_first_cohort_wakes_twenty_sleepers() {
 fn a_single_cohort_proves_the_version_before_it_reaches_sleepers() {
     let mut fleet = sleepy_fleet(5, 0);
     start(&mut fleet, "2", cohorts("100%"));
+    wake(&mut fleet);
     assert_eq!((having(&fleet, "2").len(), prove(&mut fleet), state(&fleet)), (1, 1, RolloutState::Done));
 }
 
@@ -73,9 +107,10 @@ fn a_roll_out_that_stops_in_its_last_cohort_reaches_no_sleeper() {
 }
 
 #[test]
-fn a_canary_that_has_not_woken_yet_is_still_awaited() {
+fn a_canary_that_fell_asleep_unreported_is_still_awaited() {
     let mut fleet = sleepy_fleet(2, 0);
     start(&mut fleet, "2", cohorts("50%,100%"));
+    wake(&mut fleet);
     let canary = fleet.tenant(&woken(&fleet)[0]);
     let binding = canary.phase.binding().expect("placed");
     let cluster = fleet.state.cluster_by_id(binding.cluster).expect("declared").spec.name.clone();
@@ -136,6 +171,7 @@ fn spares_follow_a_roll_out_and_its_undo_and_are_no_members() {
 fn sleepers_that_are_not_tried_do_not_raise_the_limit_of_failures() {
     let mut fleet = sleepy_fleet(160, 0);
     start(&mut fleet, "2", RolloutOptions { max_failing: "10%".parse().expect("a limit"), ..cohorts("50%,100%") });
+    wake(&mut fleet);
     for tenant in &woken(&fleet)[..3] {
         block(&mut fleet, tenant);
     }

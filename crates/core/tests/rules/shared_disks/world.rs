@@ -174,7 +174,7 @@ impl World {
                 self.create_claim(cluster);
             }
             Action::GrowVolume(_) => panic!("no volume is too small"),
-            Action::DeleteVolumes => panic!("no gate exists"),
+            Action::DeleteVolumes | Action::Personalise => panic!("no gate and no command exists"),
             Action::Unroute => drop(seen.parts.remove(&Part::Routes)),
             Action::Stop => {
                 seen.parts.remove(&Part::Workloads);

@@ -36,7 +36,7 @@ pub(crate) async fn run(arguments: &[String]) -> Result<Report> {
     for number in 0..settings.peers {
         without.push(sign_up(&clusters, &format!("peer-{number}"), "1.0.0", false).await?);
     }
-    clusters.apply_sleepy("2.0.0", |text| text.replace("  personalise:", "  spares: 1\n  personalise:"))?;
+    clusters.apply_sleepy("2.0.0", |text| text.replace("  personalise:", "  spares: 3\n  personalise:"))?;
     for number in 0..settings.tenants {
         until("a spare runs", || async {
             let spares = clusters.run(&["get", "spares"])?;

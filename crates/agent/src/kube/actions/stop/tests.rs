@@ -65,6 +65,7 @@ pub(in crate::kube::actions) fn writer(drift: Drift) -> Writer {
         store,
         drift,
         stop_timers: StopTimers::default(),
+        commands: std::sync::Mutex::default(),
         notices: Notices::default(),
         templates: Mutex::default(),
         pull_secret: None,
