@@ -47,7 +47,8 @@ fn only_canaries_are_woken_and_the_other_sleepers_get_the_version_last() {
     let mut fleet = sleepy_fleet(20, 0);
     start(&mut fleet, "2", cohorts("10%,50%,100%"));
     assert_eq!((prove(&mut fleet), having(&fleet, "2").len()), (2, 2));
-    assert_eq!(prove(&mut fleet), 1, "the second cohort needs evidence too");
+    wake(&mut fleet);
+    assert_eq!((having(&fleet, "2").len(), prove(&mut fleet)), (3, 1), "the second cohort needs evidence too");
     assert_eq!((state(&fleet), counts(&fleet).unverified, having(&fleet, "2").len()), (RolloutState::Done, 17, 20));
     assert_eq!(woken(&fleet), [""; 0]);
 }
