@@ -41,7 +41,7 @@ pub(crate) struct Writer {
 pub(crate) struct RunningCommand {
     pub(super) command: Exec,
     pub(super) task: JoinSet<Result<(), Failed>>,
-    /// Set before the engine is told of the end.
+    /// Set before the task notifies the engine, so that the next observation shows the end.
     pub(super) has_ended: Arc<AtomicBool>,
 }
 

@@ -301,7 +301,7 @@ impl Tenant {
         self.record.stop_order = names.map(|name| (name.to_owned(), grace_period(rendered, name))).collect();
     }
 
-    /// Starts the processes that [`Self::end_processes`] has ended, without an intent. Returns whether the tenant was last told to run.
+    /// Starts the processes that [`Self::end_processes`] has ended, without an intent. Returns whether the record lists workloads.
     pub(in crate::local) fn start_as_recorded(&mut self) -> bool {
         let Some(workloads) = self.record.workloads.as_ref().filter(|_| self.folder.join(record::FILE).exists()) else { return false };
         let is_left = std::mem::take(&mut self.is_left);
