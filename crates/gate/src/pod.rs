@@ -25,8 +25,6 @@ use crate::server::{ACCEPT_PAUSE, serve};
 const END_WITHIN: Duration = Duration::from_secs(10);
 /// How long an answer waits for the end of a drain. An abort reaches the gate only afterwards.
 const ANSWER_WITHIN: Duration = Duration::from_millis(100);
-/// An agent that has sent nothing for this time is gone.
-const SILENT_AFTER: Duration = Duration::from_secs(5);
 /// How often the file with the order is read while no agent is connected.
 const READ_EVERY: Duration = Duration::from_secs(1);
 
@@ -42,6 +40,8 @@ pub struct Pod {
     pub limits: Limits,
     /// How long a hold outlasts the agent's connection. The application may be shutting down, and the next agent goes on with the stop.
     pub holds_alone_for: Duration,
+    /// An agent that has sent nothing for this time is gone.
+    pub silent_after: Duration,
     /// The same for the other ports of the Services. Their connections are neither held nor forwarded.
     pub other_ports: Vec<(TcpListener, String)>,
     /// Accepts the agent. Callers are not checked, so it must listen on loopback.
@@ -58,7 +58,7 @@ impl Pod {
     /// # Errors
     /// TLS cannot be set up.
     pub async fn run(self, stop: impl Future<Output = ()>) -> io::Result<()> {
-        let Self { requests, routed, open_ports, limits, holds_alone_for, other_ports, control, order_file, entries } = self;
+        let Self { requests, routed, open_ports, limits, holds_alone_for, silent_after, other_ports, control, order_file, entries } = self;
         let (gate, entries) = (Gate::new(limits), Entry::new(entries).map_err(io::Error::other)?);
         let ((_, drained), (requests, application)) = (watch::channel(None), requests.unzip());
         let ports = Arc::new(Mutex::new(OpenPorts::start(open_ports, limits)?));
@@ -75,6 +75,7 @@ impl Pod {
             entries,
             order_file,
             holds_alone_for,
+            silent_after,
             present: None,
             called_at_ms: 0,
             lull: None,
@@ -139,6 +140,7 @@ struct Orders {
     entries: Entry,
     order_file: PathBuf,
     holds_alone_for: Duration,
+    silent_after: Duration,
     present: Option<Order>,
     /// The time of the last order that an agent has sent.
     called_at_ms: i64,
@@ -190,7 +192,7 @@ impl Orders {
         stream.set_nodelay(true)?;
         let (from_agent, mut to_agent) = stream.into_split();
         let mut lines = BufReader::new(from_agent).lines();
-        while let Some(line) = tokio::time::timeout(SILENT_AFTER, lines.next_line()).await?? {
+        while let Some(line) = tokio::time::timeout(self.silent_after, lines.next_line()).await?? {
             let Call { order, given_at_ms, probe, ports, patience, sleep } = serde_json::from_str(&line)?;
             self.gates().for_each(|gate| gate.set_sleep(sleep.clone()));
             self.called_at_ms = given_at_ms;

@@ -196,8 +196,8 @@ impl Interpreter for KubeInterpreter {
         // PersistentVolumes outlive their namespace, so they are not part of its cached comparison.
         seen.disks = disks::observe(&self.writer.store.read(), desired);
         seen.warning = seen.warning.take().or_else(|| disks::warning(&self.writer.store.read(), desired));
-        if seen.open_command.is_some() && TenantWork::new(&self.writer, desired).command_runs() {
-            crate::personalised::await_command(&mut seen);
+        if seen.open_command.is_some() {
+            TenantWork::new(&self.writer, desired).explain_command(&mut seen);
         }
         if is_stop_over(&desired.intent, &seen) {
             self.writer.stop_timers.remove(desired.intent.id);

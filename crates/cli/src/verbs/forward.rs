@@ -15,6 +15,7 @@ use crate::failure::Failure;
 
 /// The agent needs this long to take a pod of the shared gate out of the slices of a thousand tenants.
 const SERVES_ON_FOR: std::time::Duration = std::time::Duration::from_secs(30);
+const SILENT_AFTER: std::time::Duration = std::time::Duration::from_secs(5);
 
 /// Arguments of `roadstead forward`.
 #[derive(Debug, Args)]
@@ -93,6 +94,7 @@ impl Gate {
             limits: Limits { time, ..Limits::default() },
             // The other half is left for the answer.
             holds_alone_for: time / 2,
+            silent_after: SILENT_AFTER,
             other_ports: listen_for(&self.other_port).await?,
             control: TcpListener::bind((Ipv4Addr::LOCALHOST, GATE_CONTROL_PORT)).await?,
             order_file: Path::new(GATE_ORDER.0).join(GATE_ORDER.1),

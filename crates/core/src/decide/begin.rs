@@ -44,7 +44,7 @@ impl WorkingCopy {
                 }
             }
             Err(_) if self.make_room(state, tenant.id, now, |working| Some(find(working).ok()?.1.target)) => {}
-            Err(why) => return Err(self.name_group(state, &tenant, &[], to, way, why)),
+            Err(why) => return Err(self.ignoring_spares(state, now, |it| it.name_group(state, &tenant, &[], to, way, why))),
         }
         let requested = RequestedMove { id: tenant.id, to, options: options.clone() };
         self.check_queue_room(&tenant, 1)?;
@@ -133,8 +133,7 @@ impl WorkingCopy {
             closed.extend(conflicting_clusters(state, std::slice::from_ref(tenant), now));
         }
         if let Some(group) = queued_group(state, tenant) {
-            let found = self.find_group_target(state, &group, to, None, &closed).ok();
-            return self.try_to_begin_group(pass, tenant, found, options);
+            return self.try_to_begin_group(pass, tenant, |it| it.find_group_target(state, &group, to, None, &closed).ok(), options);
         }
         match self.find_target(state, tenant, to, None, &closed) {
             Ok(target) if pass.counts.check(target.1).is_ok() => {
@@ -143,16 +142,17 @@ impl WorkingCopy {
             }
             Ok(_) => self.moves.try_again_soon(tenant.id, pass.now),
             Err(_) if state.queued_move(tenant.id).is_some() => {
-                let find = |working: &Self| Some(working.find_target(state, tenant, to, None, &closed).ok()?.1.target);
-                match self.make_room(state, tenant.id, now, find) {
-                    true => self.moves.try_again_soon(tenant.id, now),
-                    false => self.moves.postpone(tenant.id, now),
-                }
+                self.wait_for_room(pass, tenant.id, |it| Some(it.find_target(state, tenant, to, None, &closed).ok()?.1.target));
             }
-            Err(_) => {
-                let found = self.find_target_of_drained_group(state, tenant, &closed, now);
-                self.try_to_begin_group(pass, tenant, found, options);
-            }
+            Err(_) => self.try_to_begin_group(pass, tenant, |it| it.find_target_of_drained_group(state, tenant, &closed, now), options),
+        }
+    }
+
+    /// Postpones the next search for a move without a target, unless spares yield their room to it.
+    pub(super) fn wait_for_room(&mut self, pass: &Pass<'_>, id: TenantId, find: impl Fn(&Self) -> Option<ClusterId>) {
+        match self.make_room(pass.state, id, pass.now, find) {
+            true => self.moves.try_again_soon(id, pass.now),
+            false => self.moves.postpone(id, pass.now),
         }
     }
 

@@ -16,7 +16,6 @@ use crate::rules::group::{groups_of, may_have_companions, possible_members};
 use crate::rules::maintenance::{Closed, Schedule, closed_clusters};
 use crate::rules::migration::{avoided_targets, check_movable, check_stop, held_by_trouble, loss_everywhere, recent_obstacles, refused};
 use crate::rules::shared_storage::{needs_no_copy, way_of_next_move};
-use crate::rules::spare::without_spares;
 use crate::state::{State, settled_place};
 
 /// How long a tenant stays in a draining cluster after its migration was aborted. Without this pause, a lasting problem would cause an
@@ -148,8 +147,7 @@ pub fn forecast_drain(
     way: Option<Way>,
     mut class_obstacle: impl FnMut(&Tenant) -> Option<String>,
 ) -> DrainForecast {
-    let (mut working, mut forecast) = (WorkingCopy::new(state), DrainForecast::default());
-    working.ledger = without_spares(state, &working.ledger, state.time());
+    let (mut working, mut forecast) = (WorkingCopy::without_spares(state), DrainForecast::default());
     let mut candidates = possible_members(state, cluster);
     candidates.retain(|tenant| class_obstacle(tenant).is_none() && !was_just_aborted(state, tenant, state.time()));
     for tenant in state.tenants_with_objects_in(cluster) {

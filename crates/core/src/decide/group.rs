@@ -42,7 +42,12 @@ impl WorkingCopy {
         let GroupRequest { name, with, to, options, way } = request;
         let (tenant, options, way) = (rules::find_tenant(state, name)?, MoveOptions { accepts_loss, ..options.clone() }, *way);
         let target = to.as_ref().map(|to| find_cluster(state, to)).transpose()?;
-        let mut members = self.find_targets(state, &tenant, with, target, way)?;
+        let find = |working: &Self| working.find_targets(state, &tenant, with, target, way);
+        // In the queue, the group gets the room of spares.
+        let (has_room, mut members) = match find(self) {
+            Ok(members) => (true, members),
+            Err(_) => (false, self.ignoring_spares(state, now, find)?),
+        };
         if !accepts_loss {
             members.iter().try_for_each(|(member, _)| check_stop(state, member))?;
         }
@@ -50,10 +55,11 @@ impl WorkingCopy {
             return self.move_tenant(state, MoveRequest { name, to: to.as_ref(), options: &options, way }, accepts_loss, now);
         }
         if options.needs_maintenance_window() {
-            members = self.make_timely(state, &tenant, members, target, way, now)?;
+            let timely = |working: &Self| working.make_timely(state, &tenant, members, target, way, now);
+            members = if has_room { timely(self) } else { self.ignoring_spares(state, now, timely) }?;
         }
         let is_due = !self.moves.has_queue() && self.moves.counts(state, MovedBy::Operator, now).check_all(&routes(&members)).is_ok();
-        let command = if is_due && are_windows_open(state, &members, &options, now) {
+        let command = if has_room && is_due && are_windows_open(state, &members, &options, now) {
             GroupMove::Begin { places: self.reserve_group(members), options: Box::new(options), way }
         } else {
             self.check_queue_room(&tenant, members.len())?;
@@ -183,9 +189,17 @@ impl WorkingCopy {
         Err(fails(lacks_room, format!("no cluster takes them all: {}", refusal.unwrap_or_default())))
     }
 
-    /// Begins the moves of a tenant's group, or postpones the tenant's next search. `found` is `None` if the group has no target.
-    pub(super) fn try_to_begin_group(&mut self, pass: &mut Pass<'_>, tenant: &Tenant, found: Option<Members>, options: MoveOptions) {
-        let Some(members) = found else { return self.moves.postpone(tenant.id, pass.now) };
+    /// Begins the moves of a tenant's group, or postpones the tenant's next search. `find` returns `None` if the group has no target.
+    pub(super) fn try_to_begin_group(
+        &mut self,
+        pass: &mut Pass<'_>,
+        tenant: &Tenant,
+        find: impl Fn(&Self) -> Option<Members>,
+        options: MoveOptions,
+    ) {
+        let Some(members) = find(self) else {
+            return self.wait_for_room(pass, tenant.id, |working| Some(routes(&find(working)?)[0].target));
+        };
         let routes = routes(&members);
         if pass.counts.check_all(&routes).is_err() || !are_windows_open(pass.state, &members, &options, pass.now) {
             return self.moves.try_again_soon(tenant.id, pass.now);

@@ -5,7 +5,6 @@ use super::{LimitReached, WorkingCopy, group};
 use crate::model::shared_storage::{Choice, Way};
 use crate::model::{Binding, ClusterId, Name, Rejection, Tenant};
 use crate::rules::migration::{check_movable, loses_volume_if_stopped, price, volume_bytes};
-use crate::rules::spare::without_spares;
 use crate::rules::{self, find_cluster};
 use crate::schedule::{self, Verdict, describe_reason, describe_refusal};
 use crate::state::State;
@@ -51,8 +50,7 @@ pub fn forecast_move(state: &State, name: &Name, with: &[Name], to: Option<&Name
     let tenant = rules::find_tenant(state, name)?;
     let to = to.map(|to| find_cluster(state, to)).transpose()?;
     let source = check_movable(state, &tenant)?;
-    let mut working = WorkingCopy::new(state);
-    working.ledger = without_spares(state, &working.ledger, state.time());
+    let working = WorkingCopy::without_spares(state);
     let bytes = volume_bytes(state, &tenant);
     // Whether windows apply depends on the move's options, so the caller checks them.
     let timely = working.find_timely_target(state, &tenant, to, way, state.time()).map(|target| vec![(tenant.clone(), target)]);

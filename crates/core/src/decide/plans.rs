@@ -12,7 +12,6 @@ use crate::model::group::{GroupCommand, GroupMove};
 use crate::model::plan::{MoveState, Plan, PlanCommand, Run, RunState, StoredPlan};
 use crate::model::{Command, Name, Owner, Timestamp};
 use crate::rules::plan::{Ending, awaited_departure};
-use crate::rules::spare::without_spares;
 use crate::state::State;
 
 /// What [`explain_moves`] returns for a move that nothing prevents.
@@ -58,7 +57,7 @@ impl WorkingCopy {
                 let find = |working: &Self| progress.find_places(working, planned, &tenant, &pass.counts);
                 match find(self) {
                     Err(_)
-                        if !plan.purpose.is_optional()
+                        if plan.purpose.displaces_spares()
                             && self.make_room(pass.state, tenant.id, pass.now, |it| find(it).ok().and(Some(planned.target))) =>
                     {
                         Err(Turn::MuchLater(Wait::Spares))
@@ -116,17 +115,19 @@ impl Pass<'_> {
 pub fn explain_moves(state: &State, name: &Name, now: Timestamp) -> BTreeMap<usize, String> {
     let running = state.plan(name.as_str()).zip(state.plan_run(name.as_str())).filter(|(_, run)| run.state == RunState::Running);
     let Some((StoredPlan { plan, .. }, run)) = running else { return BTreeMap::new() };
-    let mut working = WorkingCopy::new(state);
-    if !plan.purpose.is_optional() {
-        working.ledger = without_spares(state, &working.ledger, now);
-    }
+    let working = WorkingCopy::new(state);
+    let after_purge = plan.purpose.displaces_spares().then(|| WorkingCopy::without_spares(state));
     let counts = working.moves.counts(state, MovedBy::of(run), now);
     let progress = Progress::new(state, plan, run, working.moves_by_owner(state, run, now), now);
     let mut searches = 0;
     let explain = |(index, planned)| {
         let turn = progress.check(planned, &counts).and_then(|tenant| {
             searches += 1;
-            if searches <= MAX_EXPLAINED_SEARCHES { progress.find_places(&working, planned, &tenant, &counts).map(drop) } else { Ok(()) }
+            let find = |working| progress.find_places(working, planned, &tenant, &counts).map(drop);
+            match (searches <= MAX_EXPLAINED_SEARCHES).then(|| find(&working)) {
+                Some(Err(why)) => Err(after_purge.as_ref().map_or(why, |it| find(it).err().unwrap_or(Turn::MuchLater(Wait::Spares)))),
+                Some(Ok(())) | None => Ok(()),
+            }
         });
         let text = match turn {
             Ok(()) => ITS_TURN.to_owned(),

@@ -9,7 +9,6 @@ use super::{LimitReached, WorkingCopy};
 use crate::model::{Rejection, Tenant, TenantId, Timestamp};
 use crate::rules::maintenance::Closed;
 use crate::rules::migration::check_windows;
-use crate::rules::spare::without_spares;
 use crate::state::State;
 
 /// The maximum number of queued moves for which one list or one scrape of the metrics searches a place.
@@ -38,8 +37,7 @@ impl<'a> QueueReport<'a> {
     /// A report about the queue of this state.
     #[must_use]
     pub fn new(state: &'a State) -> Self {
-        let mut working = WorkingCopy::new(state);
-        working.ledger = without_spares(state, &working.ledger, state.time());
+        let working = WorkingCopy::without_spares(state);
         let counts = working.moves.counts(state, MovedBy::Operator, state.time());
         Self { state, working, counts }
     }

@@ -20,6 +20,20 @@ const REFILL_PAUSE: Millis = Millis::from_secs(60);
 const MAX_EXAMINED: usize = 1000;
 
 impl WorkingCopy {
+    /// A working copy for forecasts of moves, to which spares would yield.
+    pub(super) fn without_spares(state: &State) -> Self {
+        Self { ledger: without_spares(state, state.ledger(), state.time()), ..Self::new(state) }
+    }
+
+    /// Runs a search as if all spares had yielded.
+    pub(super) fn ignoring_spares<T>(&mut self, state: &State, now: Timestamp, find: impl FnOnce(&Self) -> T) -> T {
+        let without = without_spares(state, &self.ledger, now);
+        let present = std::mem::replace(&mut self.ledger, without);
+        let found = find(self);
+        self.ledger = present;
+        found
+    }
+
     /// Promises a tenant the room of as many spares as it needs. The next pass purges them. `find` returns the cluster in which the tenant
     /// has room. Returns false if the tenant has no room without spares either.
     pub(super) fn make_room(&mut self, state: &State, id: TenantId, now: Timestamp, find: impl Fn(&Self) -> Option<ClusterId>) -> bool {
@@ -27,13 +41,8 @@ impl WorkingCopy {
         if spares.is_empty() {
             return false;
         }
-        let without = without_spares(state, &self.ledger, now);
-        let present = std::mem::replace(&mut self.ledger, without);
-        let Some(cluster) = find(self) else {
-            self.ledger = present;
-            return false;
-        };
-        self.ledger = present.clone();
+        let Some(cluster) = self.ignoring_spares(state, now, &find) else { return false };
+        let present = self.ledger.clone();
         // Each tenant gets other spares, so that the moves of a plan do not wait for one purge after the other.
         spares.retain(|spare| self.spares.promised.get(&spare.id).is_none_or(|to| *to == id));
         // Spares in other clusters matter only if the tenant lacks headroom.

@@ -61,8 +61,8 @@ impl Sequence {
                 settled.add(&tenant.spec, Share::Full, target, shard);
             }
         }
-        // Spares yield to moves that empty a cluster, but not to moves that only improve the balance.
-        if task.emptied().is_some() {
+        // Spares yield to moves that empty a cluster or end rent, but not to moves that only improve the balance.
+        if task.emptied().is_some() || task.homecoming().is_some() {
             settled = without_spares(state, &settled, state.time());
             hard.leave_out_spares(state);
         }

@@ -3,6 +3,7 @@
 use super::moving_fleet::{OPTIONS, advance_to, observe};
 use super::plan_fleet::act;
 use super::renting_fleet::*;
+use crate::common::sleep::put_spares;
 use crate::common::*;
 use roadstead_core::decide::WorkingCopy;
 use roadstead_core::decide::planning::Automatic;
@@ -11,6 +12,7 @@ use roadstead_core::model::capacity::{
     CapacityAsk, CapacityCommand, Cloud, Forecast, Margins, Month, OrderReport, Prices, Progress, SpendingLimit,
 };
 use roadstead_core::model::migration::{Side, Stage};
+use roadstead_core::model::spare::Per;
 use roadstead_core::model::{
     Ask, ClusterInfo, Command, EgressPrice, Incarnation, Millicores, Millis, Observation, ObservedPhase, Outcome, PoolSpec, Rejection,
     Resources,
@@ -293,6 +295,18 @@ fn a_plan_returns_the_tenant_and_the_cluster_goes_after_the_soak_time() {
     }
     assert_eq!(orders(&fleet), [("aws-1", Released, 1)]);
     assert_eq!(bills(&fleet.state, &name("aws"), fleet.time)[0].egress, EURO);
+}
+
+#[test]
+fn spares_yield_to_a_tenant_that_returns() {
+    let mut fleet = ready_to_return(EURO);
+    fleet.must(put_spares("2", 1, Per::Pool));
+    (0..2).for_each(|_| fleet.tend_spares());
+    assert_eq!((fleet.spares().len(), fleet.state.room_at_home()), (1, 1));
+    fleet.must(Ask::Plan(Automatic::default().next(&fleet.state, fleet.time).expect("a plan for the way home")));
+    (0..2).for_each(|_| fleet.tend_spares());
+    act(&mut fleet);
+    assert_eq!((fleet.moving(), fleet.spares().len()), (vec!["a".to_owned()], 0));
 }
 
 #[test]

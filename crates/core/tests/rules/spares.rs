@@ -1,5 +1,6 @@
 //! Spares: their stocks, how new tenants take them, and how they keep out of the way.
 
+use super::groups::move_both;
 use super::plan_fleet::{act, apply, home_of, id_of, made, states, waits_for};
 use super::renting_fleet::{cloud, deliver, orders, pass, put_cloud};
 use super::restore_fleet::{report_rest, restore, wanted_in};
@@ -230,7 +231,7 @@ fn the_moves_of_a_plan_that_empties_a_cluster_get_the_room_of_spares_together() 
     let mut plan = made(&fleet, Purpose::Drain { cluster: name("c1") });
     plan.moves.iter_mut().for_each(|planned| (planned.wave, planned.is_canary) = (0, true));
     apply(&mut fleet, plan);
-    assert_eq!((fleet.spares().len(), waits_for(&fleet, 0).as_str()), (1, "it waits for its turn"));
+    assert_eq!((fleet.spares().len(), waits_for(&fleet, 0).as_str()), (1, "it waits until spares have given up their room"));
     fleet.tend_spares();
     act(&mut fleet);
     assert_eq!(states(&fleet, "p"), ["Moving"; 2]);
@@ -240,7 +241,29 @@ fn the_moves_of_a_plan_that_empties_a_cluster_get_the_room_of_spares_together() 
 fn a_failover_counts_on_the_room_of_spares() {
     let mut fleet = full_fleet();
     fleet.command(Command::MarkSilent { cluster: id_of(&fleet, "c1") });
-    assert_eq!(made(&fleet, Purpose::Failover { cluster: name("c1") }).moves.len(), 2);
+    let plan = made(&fleet, Purpose::Failover { cluster: name("c1") });
+    assert_eq!((plan.moves.len(), plan.cluster(id_of(&fleet, "c0")).map(|target| target.tenants_after)), (2, Some(2)));
+}
+
+#[test]
+fn a_group_gets_the_room_of_spares_for_its_move_and_in_a_drain() {
+    let mut fleet = stocked_fleet(3, 3);
+    fleet.add_cluster(cluster("c1", 10), 200);
+    let term = AffinityTerm { kind: AffinityKind::Together, target: AffinityTarget::Tenant(name("app")), topology: TopologyKey::Cluster };
+    for spec in
+        [spec("app"), TenantSpec { constraints: Constraints { affinity: vec![term], ..Constraints::default() }.into(), ..spec("db") }]
+    {
+        fleet.must(Ask::AdoptTenant { spec: Box::new(spec.clone()), cluster: name("c1"), shard: None });
+        fleet.observe(spec.name.as_str(), ObservedPhase::Running);
+    }
+    fleet.support_moves();
+    for ask in [move_both(Some("c0")), Ask::DrainCluster { name: name("c1"), stop: false }] {
+        let mut fleet = fleet.clone();
+        fleet.must(ask);
+        (0..2).for_each(|_| fleet.tend_spares());
+        act(&mut fleet);
+        assert_eq!((fleet.moving().len(), fleet.spares().len()), (2, 1));
+    }
 }
 
 /// `a` and two spares fill `c0`, and version 3 needs the room of two tenants.

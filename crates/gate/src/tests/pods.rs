@@ -41,6 +41,7 @@ impl Cluster {
             open_ports: Vec::new(),
             limits: crate::Limits::default(),
             holds_alone_for,
+            silent_after: LONG,
             other_ports: Vec::new(),
             control: listener,
             order_file,

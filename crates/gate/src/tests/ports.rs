@@ -24,6 +24,7 @@ impl Cluster {
             open_ports: vec![(open, format!("127.0.0.1:{application_port}"))],
             limits: Limits { time: LONG, ..Limits::default() },
             holds_alone_for: LONG,
+            silent_after: LONG,
             routed: Vec::new(),
             other_ports: Vec::new(),
             control: listener,

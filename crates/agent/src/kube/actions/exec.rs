@@ -26,6 +26,7 @@ use crate::kube::requests::{call, call_opt};
 const UNDO_TIMEOUT: Duration = Duration::from_secs(30);
 /// The longest part of a command's output in an error message, in bytes.
 const MAX_OUTPUT_BYTES: u64 = 300;
+const INTERRUPTED: &str = "was interrupted";
 
 impl TenantWork<'_> {
     /// Runs a step's command in all running pods of the step's workload, one pod after the other. Skips pods in which the command has
@@ -179,9 +180,14 @@ async fn first_bytes(reader: Option<impl AsyncRead + Unpin>) -> String {
     String::from_utf8_lossy(&output).trim().to_owned()
 }
 
+/// Whether the connection has ended without the command's status. The command may still run.
+pub(super) fn was_interrupted(failed: &Failed) -> bool {
+    failed.to_string().ends_with(INTERRUPTED)
+}
+
 /// Turns the status of a command that has ended into a result.
 fn result(what: &str, status: Option<&Status>, output: &str) -> Result<(), Failed> {
-    let Some(status) = status else { return Err(errors::retry(format!("{what} was interrupted"))) };
+    let Some(status) = status else { return Err(errors::retry(format!("{what} {INTERRUPTED}"))) };
     if status.status.as_deref() == Some("Success") {
         return Ok(());
     }

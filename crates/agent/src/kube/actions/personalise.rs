@@ -1,53 +1,59 @@
 //! Runs the commands that personalise a tenant (see [`crate::personalised`]), each in one pod of its workload.
 
-use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::{Arc, PoisonError};
+use std::time::Duration;
 
 use roadstead_class::Exec;
-use roadstead_core::model::TenantId;
+use roadstead_core::reconcile::TenantSeen;
 use tokio::task::JoinSet;
 
+use super::exec::was_interrupted;
 use super::work::TenantWork;
 use super::writer::RunningCommand;
 use crate::interpreter::Failed;
 use crate::kube::errors;
 use crate::kube::record::{Record, StartedCommand};
-use crate::personalised::WAIT_FOR_COMMAND;
+use crate::personalised::{Attempts, WAIT_FOR_COMMAND};
 
 impl TenantWork<'_> {
     pub(super) async fn personalise(&self) -> Result<(), Failed> {
-        let (id, rendered, mut record) = (self.desired.intent.id, self.rendered()?, self.read_record().await?);
+        let (rendered, mut record) = (self.rendered()?, self.read_record().await?);
         while let Some(next) = record.personalised.next(rendered) {
             if record.personalised.forget_replaced(rendered) {
                 self.write_record(&record).await?;
             }
-            let running = self.running_commands().remove(&id);
-            let mut running = if let Some(running) = running { running } else { self.start_command(next, &mut record).await? };
-            let Ok(Some(ended)) = tokio::time::timeout(WAIT_FOR_COMMAND, running.task.join_next()).await else {
-                self.running_commands().insert(id, running);
-                return Ok(());
+            let (command, mut running) = match self.attempts(|it| (it.running.take(), it.paused() == Some(next))) {
+                (Some(running), _) => running,
+                (None, true) => break,
+                (None, false) => (next.clone(), self.start_command(next, &mut record).await?),
             };
-            let result = ended.unwrap_or_else(|error| Err(errors::retry(error.to_string())));
-            record.personalising = None;
-            if result.is_ok() {
-                record.personalised.add(&running.command);
+            let Ok(Some(ended)) = tokio::time::timeout(WAIT_FOR_COMMAND, running.task.join_next()).await else {
+                self.attempts(|it| it.running = Some((command, running)));
+                break;
+            };
+            let failure = ended.unwrap_or_else(|error| Err(errors::retry(error.to_string()))).err();
+            record.personalising.take_if(|_| !failure.as_ref().is_some_and(was_interrupted));
+            match self.attempts(|it| it.ended(&command, failure.map(|failed| failed.to_string()))) {
+                Some(pause) => self.observe_again_after(pause),
+                None => record.personalised.add(&command),
             }
-            self.write_record(&record).await.and(result)?;
+            self.write_record(&record).await?;
         }
         Ok(())
     }
 
-    pub(crate) fn command_runs(&self) -> bool {
-        self.running_commands().get(&self.desired.intent.id).is_some_and(|running| !running.has_ended.load(Ordering::Acquire))
+    /// See [`Attempts::explain`].
+    pub(crate) fn explain_command(&self, seen: &mut TenantSeen) {
+        self.attempts(|it| it.explain(it.running.as_ref().is_some_and(|(_, running)| !running.has_ended.load(Ordering::Acquire)), seen));
     }
 
     /// For a tenant that is stopped. Its command ends with its pod, and a restore may replace the data that the command has written.
     pub(super) fn forget_command(&self) {
-        self.running_commands().remove(&self.desired.intent.id);
+        self.attempts(std::mem::take);
     }
 
-    /// An earlier agent may have left another command running, which could overwrite the result of `next`. Only the end of its pod ends it.
+    /// Another command may run on after a restart of the agent or a lost connection, and overwrite the result of `next`. It ends with its pod.
     async fn end_abandoned_command(&self, next: &Exec, record: &Record) -> Result<(), Failed> {
         let Some(started) = record.personalising.as_ref().filter(|started| started.key != next.key()) else { return Ok(()) };
         let Some((pod, uid)) = self.pods(|pod| *pod.uid == *started.pod_uid && !pod.ended).pop() else { return Ok(()) };
@@ -67,7 +73,7 @@ impl TenantWork<'_> {
         self.write_record(record).await?;
         let (_, ended) = self.command(&command.target, pod, &container, &command.run);
         let (id, store, has_ended) = (self.desired.intent.id, self.writer.store.clone(), Arc::new(AtomicBool::new(false)));
-        let mut running = RunningCommand { command: command.clone(), task: JoinSet::new(), has_ended: has_ended.clone() };
+        let mut running = RunningCommand { task: JoinSet::new(), has_ended: has_ended.clone() };
         running.task.spawn(async move {
             let result = ended.await;
             has_ended.store(true, Ordering::Release);
@@ -77,7 +83,19 @@ impl TenantWork<'_> {
         Ok(running)
     }
 
-    fn running_commands(&self) -> MutexGuard<'_, HashMap<TenantId, RunningCommand>> {
-        self.writer.commands.lock().unwrap_or_else(PoisonError::into_inner)
+    fn observe_again_after(&self, pause: Duration) {
+        let (id, store) = (self.desired.intent.id, self.writer.store.clone());
+        tokio::spawn(async move {
+            tokio::time::sleep(pause).await;
+            store.observe_again(id);
+        });
+    }
+
+    fn attempts<T>(&self, access: impl FnOnce(&mut Attempts<RunningCommand>) -> T) -> T {
+        let (id, mut all) = (self.desired.intent.id, self.writer.commands.lock().unwrap_or_else(PoisonError::into_inner));
+        let mut attempts = all.remove(&id).unwrap_or_default();
+        let result = access(&mut attempts);
+        all.extend((!attempts.is_empty()).then_some((id, attempts)));
+        result
     }
 }

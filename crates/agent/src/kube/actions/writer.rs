@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 
 use kube::api::{DeleteParams, DynamicObject, Patch, PatchParams, Preconditions};
 use kube::{Api, Client};
-use roadstead_class::{Exec, ObjectId};
+use roadstead_class::ObjectId;
 use roadstead_core::model::TenantId;
 use serde_json::Value;
 use tokio::task::JoinSet;
@@ -22,6 +22,7 @@ use crate::kube::object::secrets::SlimSecret;
 use crate::kube::requests::{api, call, call_opt, in_time, patch_as};
 use crate::kube::store::{KindId, Store};
 use crate::notices::Notices;
+use crate::personalised::Attempts;
 
 /// What the actions of all tenants share.
 pub(crate) struct Writer {
@@ -29,7 +30,7 @@ pub(crate) struct Writer {
     pub(crate) store: Arc<Store>,
     pub(crate) drift: Drift,
     pub(crate) stop_timers: StopTimers,
-    pub(crate) commands: Mutex<HashMap<TenantId, RunningCommand>>,
+    pub(crate) commands: Mutex<HashMap<TenantId, Attempts<RunningCommand>>>,
     pub(crate) notices: Notices,
     /// Secrets of the template namespace by name, as last read. With this cache, one request is enough for all copies of a secret.
     pub(crate) templates: Mutex<HashMap<String, TemplateSecret>>,
@@ -39,7 +40,6 @@ pub(crate) struct Writer {
 
 /// A command that personalises a tenant.
 pub(crate) struct RunningCommand {
-    pub(super) command: Exec,
     pub(super) task: JoinSet<Result<(), Failed>>,
     /// Set before the task notifies the engine, so that the next observation shows the end.
     pub(super) has_ended: Arc<AtomicBool>,

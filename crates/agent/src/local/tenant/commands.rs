@@ -1,7 +1,7 @@
 //! Runs a class's commands beside a tenant's processes.
 
 use std::os::unix::process::CommandExt;
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 use std::{fs, io};
 
@@ -14,6 +14,8 @@ use crate::local::mark::Mark;
 use crate::personalised::WAIT_FOR_COMMAND;
 
 const CHECK_EVERY: Duration = Duration::from_millis(10);
+/// The name of the log with the errors of a command of `personalise`.
+const OUTPUT: &str = ".personalise";
 /// The longest part of a command's output in an error message.
 const MAX_OUTPUT_CHARS: usize = 300;
 
@@ -37,38 +39,60 @@ impl Tenant {
             if done.forget_replaced(rendered) {
                 self.record_personalised(&done).map_err(unwritten)?;
             }
-            let exec = self.running_command.as_ref().map_or(next, |(exec, _)| exec).clone();
-            let failed = |error| io_failed(&format!("{}: the command `{}` has failed", exec.target, exec.run.join(" ")), &error);
-            if !self.run(&exec).map_err(failed)? {
-                return Ok(());
+            let running = match self.commands.running.take() {
+                Some(running) => Some(running),
+                None if self.commands.paused() == Some(next) => break,
+                None => self.start_command(next).map_err(|error| io_failed(&what(next), &error))?.map(|child| (next.clone(), child)),
+            };
+            let (exec, failure) = match running {
+                // A command for a workload without a process is left out, like the workload.
+                None => (next.clone(), None),
+                Some((exec, mut child)) => {
+                    let Some(status) = wait_briefly(&mut child) else {
+                        self.commands.running = Some((exec, child));
+                        break;
+                    };
+                    let output = self.take_command_output();
+                    let failure = (!status.success()).then(|| format!("{} has failed: {status}: {output}", what(&exec)));
+                    (exec, failure)
+                }
+            };
+            if self.commands.ended(&exec, failure).is_none() {
+                done.add(&exec);
+                self.record_personalised(&done).map_err(unwritten)?;
             }
-            done.add(&exec);
-            self.record_personalised(&done).map_err(unwritten)?;
         }
         Ok(())
     }
 
-    /// Starts a command unless it runs, and returns whether it has ended. A command for a workload without a process is left out, like the
-    /// workload.
-    fn run(&mut self, exec: &Exec) -> io::Result<bool> {
-        let errors = log(&self.folder, ".personalise");
-        let mut child = match (self.running_command.take(), self.command(exec)) {
-            (Some((_, child)), _) => child,
-            (None, Some(mut command)) => command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(fs::File::create(&errors)?).spawn()?,
-            (None, None) => return Ok(true),
-        };
-        let began = Instant::now();
-        while began.elapsed() < WAIT_FOR_COMMAND {
-            match child.try_wait()? {
-                Some(status) if status.success() => return Ok(true),
-                Some(status) => {
-                    let output: String = String::from_utf8_lossy(&fs::read(errors)?).trim().chars().take(MAX_OUTPUT_CHARS).collect();
-                    return Err(io::Error::other(format!("{status}: {output}")));
-                }
-                None => std::thread::sleep(CHECK_EVERY),
-            }
-        }
-        self.running_command = Some((exec.clone(), child));
-        Ok(false)
+    /// A command inherits the lock on its output file, so a later agent finds out that it still runs.
+    fn start_command(&self, exec: &Exec) -> io::Result<Option<Child>> {
+        let Some(mut command) = self.command(exec) else { return Ok(None) };
+        let output = fs::File::create(log(&self.folder, OUTPUT))?;
+        output.try_lock().map_err(|_| io::Error::other("a command of an earlier agent still runs; if it hangs, restart the workload"))?;
+        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(output).spawn().map(Some)
     }
+
+    /// Removes the file, because a daemon that the command has started may keep the lock.
+    fn take_command_output(&self) -> String {
+        let path = log(&self.folder, OUTPUT);
+        let output = fs::read(&path).unwrap_or_default();
+        let _gone_or_unlocked = fs::remove_file(path);
+        String::from_utf8_lossy(&output).trim().chars().take(MAX_OUTPUT_CHARS).collect()
+    }
+}
+
+fn what(exec: &Exec) -> String {
+    format!("{}: the command `{}`", exec.target, exec.run.join(" "))
+}
+
+fn wait_briefly(child: &mut Child) -> Option<ExitStatus> {
+    let began = Instant::now();
+    while began.elapsed() < WAIT_FOR_COMMAND {
+        if let Ok(Some(status)) = child.try_wait() {
+            return Some(status);
+        }
+        std::thread::sleep(CHECK_EVERY);
+    }
+    None
 }

@@ -289,7 +289,8 @@ impl Tenant {
         for name in self.processes.keys().cloned().collect::<Vec<_>>() {
             self.end_process(&name, grace(&name))?;
         }
-        let _ended_with_its_workload = self.running_command.take().map(|(_, mut child)| child.kill().and_then(|()| child.wait()));
+        let _ended_with_its_workload =
+            std::mem::take(&mut self.commands).running.map(|(_, mut child)| child.kill().and_then(|()| child.wait()));
         self.record.workloads = None;
         self.save().map(|()| late)
     }

@@ -18,13 +18,14 @@ use std::path::{Path, PathBuf};
 use std::process::Child;
 use std::time::UNIX_EPOCH;
 
-use roadstead_class::{Exec, LocalProcess, Rendered, SecretPlan, SecretSource, first_name};
+use roadstead_class::{LocalProcess, Rendered, SecretPlan, SecretSource, first_name};
 use roadstead_core::model::intent::TenantIntent;
 
 use super::process::{Health, Process, Program};
 use super::record::{self, Record, Volume};
 use super::secrets;
 use crate::folders::VOLUME_FILE;
+use crate::personalised::Attempts;
 
 /// A folder with the [`folder_identity`] of each volume, for tenants that delete their [`VOLUME_FILE`], or restore an older one.
 const IDENTITIES: &str = "identities";
@@ -45,8 +46,7 @@ pub(super) struct Tenant {
     pub(super) killed: Vec<String>,
     /// Whether an earlier agent has left the tenant, and this agent has not started or ended the recorded processes yet.
     is_left: bool,
-    /// The command that personalises the tenant now.
-    running_command: Option<(Exec, Child)>,
+    commands: Attempts<Child>,
 }
 
 /// What exists in a tenant's folder.
@@ -61,6 +61,7 @@ pub(super) struct Findings {
     originals: BTreeMap<String, Option<String>>,
     health: BTreeMap<String, Health>,
     command_runs: bool,
+    command_pauses: bool,
 }
 
 impl Tenant {
@@ -84,7 +85,7 @@ impl Tenant {
             originals: BTreeSet::new(),
             killed: Vec::new(),
             is_left: false,
-            running_command: None,
+            commands: Attempts::default(),
         }
     }
 
@@ -133,8 +134,8 @@ impl Tenant {
             Some(secrets::digest([(from.as_str(), Some(contents))].into_iter()))
         };
         let originals = self.originals.iter().map(|from| (from.clone(), hash(from))).collect();
-        let command_runs = self.running_command.as_mut().is_some_and(|(_, child)| matches!(child.try_wait(), Ok(None)));
-        Findings { exists, volumes, secrets, originals, health, command_runs }
+        let command_runs = self.commands.running.as_mut().is_some_and(|(_, child)| matches!(child.try_wait(), Ok(None)));
+        Findings { exists, volumes, secrets, originals, health, command_runs, command_pauses: self.commands.paused().is_some() }
     }
 
     pub(super) fn volume(&self, name: &str) -> PathBuf {

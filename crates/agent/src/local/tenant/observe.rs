@@ -13,7 +13,6 @@ use crate::given_secrets;
 use crate::interpreter::DesiredTenant;
 use crate::local::process::{Health, Program};
 use crate::local::secrets::{self, has_keys};
-use crate::personalised::await_command;
 
 impl Tenant {
     /// Compares what exists with the desired state. Without `desired`, only returns what exists.
@@ -69,9 +68,7 @@ impl Tenant {
             time_to_prove: rendered.map(|it| it.time_to_prove_locally()).unwrap_or_default(),
             ..TenantSeen::default()
         };
-        if findings.command_runs {
-            await_command(&mut seen);
-        }
+        self.commands.explain(findings.command_runs, &mut seen);
         seen
     }
 

@@ -84,7 +84,7 @@ impl WorkingCopy {
         let missing = buy::shortages(&draft, &[still_waiting, still_drained, still_expected].concat());
         let mut commands = draft.purchases();
         commands.extend(self.renting.surpluses.give_back(&draft, &without_forecast, &self.renting.pods, expected.needs_cluster, now));
-        commands.extend(self.renting.surpluses.open_way_home(state, &self.ledger, &expected, now));
+        commands.extend(self.renting.surpluses.open_way_home(state, &ledger, &expected, now));
         commands.extend(self.renting.record_shortages(state, &missing, now));
         commands
     }

@@ -20,6 +20,7 @@ use crate::rules::migration::{
 };
 use crate::rules::plan::{check_plans_supported, doubt, is_unreachable, obstacle, starts_with_copy};
 use crate::rules::shared_storage::volume_plan;
+use crate::rules::spare::without_spares;
 use crate::sabotage::{self, Fault};
 use crate::schedule::Cause;
 use crate::state::State;
@@ -366,7 +367,7 @@ fn check_upgrade_in_place(state: &State, id: ClusterId, version: &str) -> Result
 fn outlooks(state: &State, plan: &Plan, subject: Option<ClusterId>, proposal: &Proposal) -> Vec<Outlook> {
     let used: BTreeSet<ClusterId> = plan.moves.iter().flat_map(|planned| [planned.source, planned.target]).chain(subject).collect();
     // The planner predicts nothing for a failover, so count its moves here.
-    let mut after = state.ledger().clone();
+    let mut after = if plan.purpose.is_failover() { without_spares(state, state.ledger(), state.time()) } else { state.ledger().clone() };
     for planned in plan.moves.iter().filter(|_| plan.purpose.is_failover()) {
         let Some(tenant) = state.tenant_by_id(planned.id) else { continue };
         after.remove_places(&tenant.spec, &places(&tenant));

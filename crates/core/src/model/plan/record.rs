@@ -85,6 +85,12 @@ impl Purpose {
         }
     }
 
+    /// Whether spares give up their room for the plan's moves. They do not for a better balance.
+    #[must_use]
+    pub fn displaces_spares(&self) -> bool {
+        !matches!(self, Self::Rebalance | Self::Fill { .. })
+    }
+
     /// Whether the plan should move all tenants out of its cluster or shard.
     #[must_use]
     pub fn empties(&self) -> bool {
