@@ -101,10 +101,10 @@ impl<P> Attempts<P> {
             (None, None) => format!("{open}; if it hangs, restart the workload"),
         };
         let waits = runs || running.is_none() && self.paused().is_some_and(is_open);
-        match seen.parts.get_mut(&Part::Workloads) {
-            Some(part @ PartSeen::Ready) if waits => *part = PartSeen::Waits(why),
-            _ => seen.open_command = Some(why),
+        if let Some(part @ PartSeen::Ready) = seen.parts.get_mut(&Part::Workloads).filter(|_| waits) {
+            *part = PartSeen::Waits(why.clone());
         }
+        seen.open_command = Some(why);
     }
 }
 

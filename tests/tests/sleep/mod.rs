@@ -24,6 +24,7 @@ async fn a_sleeper_loses_no_request_through_outages_a_move_and_a_roll_out() -> R
     shop.takes_a_spare().await.context("sign-up")?;
     shop.sleeps_and_wakes().await.context("sleep")?;
     shop.wakes_without_service_and_with_new_agent_and_gate().await.context("outage")?;
+    shop.wakes_in_order_if_its_agent_ends_while_it_falls_asleep().await.context("interrupted sleep")?;
     shop.moves_without_waking().await.context("move")?;
     shop.is_served_as_canary_of_a_broken_version().await.context("failed roll-out")?;
     shop.proves_a_version_and_leaves_the_gate().await.context("roll-out")?;
@@ -112,6 +113,10 @@ impl Shop {
         ensure!(self.clusters.ask(0, SHOP, ("GET", "/ready"), "").await?.contains("does not wake it"));
         ensure!(self.pods(0, "metadata.name")?.is_empty(), "a sleeper has pods");
         self.order().await?;
+        self.check_start_order()
+    }
+
+    fn check_start_order(&self) -> Result<()> {
         let pods: Value = serde_json::from_str(&self.clusters.kubectl_in(0, SHOP, &["get", "pods", "--selector=app", "--output=json"])?)?;
         let [db, web] = [0, 1].map(|index| &pods["items"][index]);
         let ready = db["status"]["conditions"].as_array().into_iter().flatten().find(|it| it["type"] == "Ready").context("no condition")?;
@@ -132,6 +137,23 @@ impl Shop {
             self.order().await?;
         }
         self.clusters.group.resume(1)
+    }
+
+    async fn wakes_in_order_if_its_agent_ends_while_it_falls_asleep(&mut self) -> Result<()> {
+        until("the database is told to stop", || async {
+            self.clusters.run(&["sleep", SHOP])?;
+            self.clusters.kubectl_in(0, SHOP, &["wait", "statefulset/db", "--for=jsonpath={.spec.replicas}=0", "--timeout=20s"])
+        })
+        .await?;
+        self.kubectl(&[
+            "delete",
+            "pods",
+            "--namespace=roadstead-system",
+            "--selector=app.kubernetes.io/name=roadstead-agent",
+            "--wait=false",
+        ])?;
+        self.order().await?;
+        self.check_start_order()
     }
 
     async fn moves_without_waking(&mut self) -> Result<()> {

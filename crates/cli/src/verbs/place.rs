@@ -136,7 +136,7 @@ impl Place {
         Ok(())
     }
 
-    /// Adds details to a refusal: the existing versions of the class, or that a deleted tenant still has this name.
+    /// Adds details to a refusal: the existing versions of the class, that a deleted tenant still has this name, or that spares yield.
     async fn explained(&self, client: &Client, name: &str, failure: Failure) -> Failure {
         match failure.exit {
             Exit::NotFound => {
@@ -148,6 +148,13 @@ impl Place {
                 Ok(Err(deleted)) => Failure { exit: failure.exit, ..deleted },
                 Ok(Ok(())) | Err(_) => failure,
             },
+            Exit::Failed
+                if self.no_queue
+                    && !self.dry_run
+                    && client.tenants("spare = true", false, 1).await.is_ok_and(|spares| !spares.is_empty()) =>
+            {
+                failure.hint("if spares have the room that the tenant needs, they are purged now: repeat the command in a minute")
+            }
             Exit::Failed | Exit::Usage | Exit::Unavailable | Exit::Permission | Exit::Interrupted => failure,
         }
     }

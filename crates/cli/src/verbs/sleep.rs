@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
+use futures::{StreamExt, TryStreamExt, stream};
 use roadstead_api::v1;
 use roadstead_client::{Client, request_id, send};
 use roadstead_core::model::leader_principal;
@@ -17,6 +18,8 @@ use crate::failure::{BatchResult, Failure};
 use crate::output::flags::Report;
 use crate::output::objects::render;
 use crate::output::{out, status};
+
+const CALLS_AT_ONCE: usize = 16;
 
 /// Arguments of `roadstead sleep`.
 #[derive(Debug, Args)]
@@ -92,10 +95,14 @@ impl Sleep {
     fn check_asleep(&self, tenant: &v1::Tenant) -> Result<(), Failure> {
         let (name, state) = (&tenant.name, status::phase_column(tenant));
         if status::shown_phase(tenant) != status::ASLEEP {
-            return Err(Failure::failed(format!(
-                "tenant/{name} is {state}: a request, a connection, a Job, a backup or a move keeps it awake, or has woken it"
-            ))
-            .hint("it falls asleep after its idle time; `sleep.ignore` in its class can leave out requests such as those of monitors"));
+            let cause = match tenant.status.as_ref() {
+                Some(status) if status.r#move.is_some() => "its move, a request, a connection or a Job",
+                Some(status) if status.backup.is_some() => "a request, a connection, a Job or a long backup",
+                _ => "a request, a connection or a Job",
+            };
+            return Err(Failure::failed(format!("tenant/{name} is {state}: {cause} keeps it awake, or has woken it")).hint(
+                "it falls asleep after its idle time; `sleep.ignore` in its class can leave out requests such as those of monitors",
+            ));
         }
         self.output.text(&format!("tenant/{name} is {state}\n"));
         Ok(())
@@ -125,15 +132,16 @@ pub(super) async fn until_answered(client: &Client, names: &[String], waiting: W
 /// Wakes those of `all` tenants that may sleep and have an untried change, because only a start shows whether a change works. The `changed`
 /// tenants have just got one. The others may have one from an earlier attempt of the command.
 pub(super) async fn try_changes(client: &Client, all: &[String], changed: &BTreeSet<String>, waiting: Waiting) -> Result<(), Failure> {
-    let mut sleepers = Vec::new();
-    for (name, tenant) in read_tenants(client, &all.iter().cloned().collect()).await? {
-        let Some(sleep) = tenant.and_then(|tenant| tenant.status?.sleep) else { continue };
+    let wake = async |(name, tenant): (String, Option<v1::Tenant>)| {
+        let Some(sleep) = tenant.and_then(|tenant| tenant.status?.sleep) else { return Ok(None) };
         let is_waking = sleep.order() == v1::SleepOrder::Wake;
         if changed.contains(&name) || is_waking || sleep.asleep && was_changed_asleep(client, &name).await? {
-            order(client, &name, v1::SleepOrder::Wake, false).await?;
-            sleepers.push(name);
+            return order(client, &name, v1::SleepOrder::Wake, false).await.map(|()| Some(name));
         }
-    }
+        Ok(None)
+    };
+    let woken = stream::iter(read_tenants(client, &all.iter().cloned().collect()).await?).map(wake).buffered(CALLS_AT_ONCE);
+    let sleepers: Vec<String> = woken.try_collect::<Vec<_>>().await?.into_iter().flatten().collect();
     if sleepers.is_empty() { Ok(()) } else { until_answered(client, &sleepers, waiting).await }
 }
 

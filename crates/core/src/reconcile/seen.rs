@@ -91,6 +91,8 @@ pub struct TenantSeen {
     pub stopped: bool,
     /// Whether the tenant may sleep, and was last told to run. Unlike the intent, this is also known of an orphan.
     pub may_sleep: bool,
+    /// Whether an agent has stopped a workload, or begun to, and has not started it again.
+    pub is_stop_begun: bool,
     /// Names the first command of the class's `personalise` that has not succeeded, as a message for people.
     pub open_command: Option<String>,
     /// Whether a Job has a pod that has not ended.

@@ -22,7 +22,7 @@ pub const AFTER_RUN: Millis = Millis::from_secs(30);
 const SHORTEST_IDLE: Millis = Millis::from_secs(2);
 /// An agent reports a tenant that has proved its version within this time.
 const REPORTED_WITHIN: Millis = Millis::from_secs(5);
-/// How long an order to sleep waits for a pause in the tenant's use, and for its start or its gate.
+/// How long an order to sleep waits for a pause in the tenant's use, and for its start, its gate or its backup.
 const ORDER_WAITS: (Millis, Millis) = (Millis::from_secs(5), Millis::from_secs(90));
 /// Without a gate, nothing would wake a sleeper. A short failure must not wake all of them.
 const WAKES_WITHOUT_GATE: Millis = Millis::from_secs(60);
@@ -106,8 +106,11 @@ impl Sleeper {
     /// For a tenant that the agent begins to run. A sleeper stays asleep across a move, and across a restart of its agent.
     #[must_use]
     pub fn new(wanted: &TenantIntent, seen: &TenantSeen, now: Timestamp) -> Self {
-        let stage = match wanted.sleep.is_asleep && seen.stopped {
-            true => SleepStage::Asleep { is_stopped: true, turn: None },
+        // An earlier agent may have ended while the tenant fell asleep or woke. A request that waits then wakes it in the right order.
+        let was_interrupted =
+            seen.may_sleep && seen.is_stop_begun && !wanted.restore.awaits_reports && !wanted.is_at(Side::Target, Stage::Activate);
+        let stage = match wanted.sleep.is_asleep && seen.stopped || was_interrupted {
+            true => SleepStage::Asleep { is_stopped: seen.stopped, turn: None },
             false => SleepStage::Awake { used_at: now, ready_at: now, has_gate: true },
         };
         Self { stage, answered: Revision::default(), order: None, without_gate: None }
@@ -180,7 +183,11 @@ impl Sleeper {
                 let gives_up = |(_, since): (Revision, Timestamp)| {
                     !*has_gate
                         || now.since(since)
-                            >= if is_kept_awake || is_settled && (can_stop || has_work) { ORDER_WAITS.0 } else { ORDER_WAITS.1 }
+                            >= if is_kept_awake || is_settled && (can_stop && !uses.is_backed_up || has_work) {
+                                ORDER_WAITS.0
+                            } else {
+                                ORDER_WAITS.1
+                            }
                 };
                 if is_idle && is_settled && can_stop && !has_work && !uses.is_backed_up {
                     self.stage = SleepStage::Asleep { is_stopped: false, turn: None };

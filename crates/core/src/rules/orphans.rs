@@ -25,13 +25,15 @@ impl OrphansReport {
     }
 }
 
-/// The namespace and the cluster of the orphan that has a tenant's name.
+/// The namespace and the cluster of the orphan that has a tenant's name, for messages.
 #[must_use]
 pub fn orphan_named<'a>(state: &'a State, name: &str) -> Option<(String, &'a Name)> {
     let head = name.get(..NAME_IN_NAMESPACE).unwrap_or(name);
     state.records.orphans.iter().find_map(|(cluster, orphans)| {
         let Orphans::V1(by_name) = orphans;
-        Some((format!("{head}-{}", by_name.get(head)?), &state.cluster_by_id(*cluster)?.spec.name))
+        let uid = by_name.get(head)?;
+        let of_spare = state.classes().any(|class| class.spares.is_some()).then(|| format!(" (or spare-*-{uid}, if it took a spare)"));
+        Some((format!("{head}-{uid}{}", of_spare.unwrap_or_default()), &state.cluster_by_id(*cluster)?.spec.name))
     })
 }
 

@@ -5,7 +5,7 @@
 //! restart that begins and ends between two reports shows in [`TenantSeen::restarts`], and is reported afterwards.
 
 use std::collections::BTreeMap;
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 
 use roadstead_api::v1;
 use roadstead_core::model::intent::TenantIntent;
@@ -134,6 +134,8 @@ pub(super) struct Waits {
     waiting: BTreeMap<TenantId, Wait>,
     /// The tenants that were ready at the last report.
     ready: BTreeMap<TenantId, Ready>,
+    /// For each tenant, a hash of the [`settings`] and secrets with which it last ran, or with which this agent has found it.
+    tried: BTreeMap<TenantId, u64>,
     crash_loops: CrashLoops,
     /// Whether a tenant in the last report runs in its target, but not yet for [`TenantSeen::time_to_prove`].
     pub(super) has_trial: bool,
@@ -164,7 +166,17 @@ impl Waits {
     pub(super) fn retain(&mut self, is_named: impl Fn(TenantId) -> bool) {
         self.waiting.retain(|id, _| is_named(*id));
         self.ready.retain(|id, _| is_named(*id));
+        self.tried.retain(|id, _| is_named(*id));
         self.crash_loops.retain(is_named);
+    }
+
+    /// Whether a tenant wakes with a change that it has got while it slept.
+    fn wakes_changed(&mut self, TenantStatus { intent, seen, condition, .. }: &TenantStatus<'_>) -> bool {
+        let secrets: Vec<_> = intent.secrets.given.iter().map(|secret| secret.version).collect();
+        let present = hash((settings(intent), secrets));
+        let tried = self.tried.entry(intent.id).or_insert(present);
+        *tried = if *condition == Condition::Running { present } else { *tried };
+        intent.wakes() && (*tried != present || seen.open_command.is_some())
     }
 
     /// Notices workloads that cease to be ready by themselves, for example because a process or container restarts.
@@ -219,9 +231,16 @@ impl Waits {
 
 /// A hash of what a tenant's workloads are rendered from.
 fn configuration(TenantStatus { intent, seen, .. }: &TenantStatus<'_>) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    (intent.class.as_str(), &intent.version, &intent.values, &intent.hostnames, seen.rendering).hash(&mut hasher);
-    hasher.finish()
+    hash((settings(intent), seen.rendering))
+}
+
+/// The part of the [`configuration`] that is the same while the tenant sleeps.
+fn settings(intent: &TenantIntent) -> u64 {
+    hash((intent.class.as_str(), &intent.version, &intent.values, &intent.hostnames))
+}
+
+fn hash(value: impl Hash) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::default().hash_one(value)
 }
 
 /// Whether a tenant falls asleep or wakes without a crash, and no caller waits for its start.
@@ -233,6 +252,7 @@ fn trouble(status: &TenantStatus<'_>, cluster: &str, accepted: Option<&Trouble>,
     let id = status.intent.id;
     let crash_loop = waits.crash_loops.follow(status, configuration(status), now).map(|why| (TroubleKind::Waits, why));
     let restart = crash_loop.or(waits.follow_readiness(status, accepted, now));
+    let wakes_changed = waits.wakes_changed(status);
     let trouble = match &status.condition {
         Condition::Running => {
             let stays_awake = || status.sleep_obstacle.map(|why| format!("it cannot sleep: {why}"));
@@ -249,6 +269,10 @@ fn trouble(status: &TenantStatus<'_>, cluster: &str, accepted: Option<&Trouble>,
         }
         // The source keeps its volumes only if the placement service learns of a failing start before the tenant is stopped again.
         Condition::Progressing(why) if has_crashed_in_target(status) => Some(waits.paced(id, (TroubleKind::Waits, why), accepted, now)),
+        // The tenant counts as running, so only a trouble tells callers that its change is not proved yet.
+        Condition::Progressing(why) if is_routine(status) && wakes_changed => {
+            Some(waits.paced(id, (TroubleKind::Waits, why), accepted, now))
+        }
         // Otherwise every sleep would add events to the log.
         Condition::Progressing(_) if is_routine(status) && now.since(waits.get(id, now).since) < USUAL_STOP => None,
         Condition::Progressing(why) => waits.waiting(id, why, accepted, now),

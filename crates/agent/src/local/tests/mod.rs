@@ -544,3 +544,37 @@ async fn a_process_that_outlasts_the_time_for_its_step_is_reported_no_later_than
     }
     assert_eq!(notices, ["step 1 of 1 did not succeed within 1 s: the process of Deployment/web had not ended"]);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_command_waits_for_the_one_that_an_earlier_agent_has_started() {
+    let command =
+        r#"echo "$1" >> volumes/data/names; while [ -e "volumes/data/$1" ]; do sleep 0.05; done; echo ended >> volumes/data/names"#;
+    let template = serde_json::json!({
+        "personalise": [{"exec": {"in": "Deployment/web", "run": ["sh", "-c", command, "sh", "{{ values.line }}"]}}],
+        "local": {"web": {"run": ["sh", "-c", "while test -d {{ volumes.data }}; do sleep 0.05; done"]}},
+    });
+    let with_line = |generation, line: &str| {
+        let classes = vec![v1::Class { template_json: template.to_string(), ..class() }];
+        let tenants = vec![v1::TenantIntent { values_json: format!(r#"{{"line": "{line}"}}"#), ..tenant(Role::Run) }];
+        ServiceEvent::Intent(Box::new(v1::WatchIntentResponse {
+            classes,
+            tenants,
+            generation: Some(revision(generation)),
+            ..Default::default()
+        }))
+    };
+    let mut world = World::new().await;
+    world.send(with_line(5, "first")).await;
+    world.until_observed(Observed::Running).await;
+    let data = world.tenant().join("volumes/data");
+    let names = || std::fs::read_to_string(data.join("names")).unwrap();
+    std::fs::write(data.join("slow"), "").unwrap();
+    world.send(with_line(6, "slow")).await;
+    until("the slow command starts", || names().contains("slow")).await;
+    let mut world = world.restart().await;
+    world.send(with_line(7, "last")).await;
+    world.until("the wait", |seen| seen.trouble.as_ref().is_some_and(|trouble| trouble.why.contains("an earlier agent"))).await;
+    std::fs::remove_file(data.join("slow")).unwrap();
+    world.until_observed(Observed::Running).await;
+    assert_eq!(names(), "first\nended\nslow\nended\nlast\nended\n");
+}

@@ -111,9 +111,30 @@ fn an_order_to_sleep_is_answered_with_its_outcome() {
 }
 
 #[test]
+fn an_order_to_sleep_waits_for_a_backup() {
+    let mut case = Case::new(false);
+    (case.wanted.sleep.order, case.uses.is_backed_up) = (Some((epoch(7), Order::Sleep)), true);
+    assert_eq!(case.after(20), Decided::Awake);
+    case.uses.is_backed_up = false;
+    assert_eq!(case.after(2), Decided::Asleep);
+}
+
+#[test]
 fn a_tenant_that_runs_is_awake_whatever_the_service_has_recorded() {
     let case = Case::new(true);
     assert_eq!(Sleeper::new(&case.wanted, &TenantSeen::default(), case.now).decided(), Decided::Awake);
+}
+
+#[test]
+fn a_new_agent_finds_a_half_stopped_tenant_asleep_and_a_request_ends_the_order_to_sleep() {
+    let mut case = Case::new(false);
+    (case.seen.may_sleep, case.seen.is_stop_begun, case.wanted.sleep.order) = (true, true, Some((epoch(7), Order::Sleep)));
+    case.sleeper = Sleeper::new(&case.wanted, &case.seen, case.now);
+    assert_eq!(case.sleeper.decided(), Decided::Asleep);
+    case.uses.is_used = true;
+    assert_eq!((case.after(1), case.sleeper.report().1), (Decided::Waking, epoch(7)));
+    case.uses.is_used = false;
+    assert_eq!(case.after(30), Decided::Awake);
 }
 
 #[test]

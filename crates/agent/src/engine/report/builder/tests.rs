@@ -292,6 +292,29 @@ fn a_restart_of_a_ready_tenant_is_a_trouble_at_once_unless_the_tenant_was_change
 }
 
 #[test]
+fn a_start_after_sleep_is_a_trouble_at_once_if_it_tries_a_change() {
+    use roadstead_core::model::sleep::Decided::{Asleep, Awake, Waking};
+    let (mut builder, facts) = (ReportBuilder::default(), ClusterFacts::default());
+    let mut has_trouble = |version: &str, decided, open_command: Option<&str>| {
+        let condition = match decided {
+            Asleep => Condition::Stopped,
+            Waking => Condition::Progressing("it starts".to_owned()),
+            Awake => Condition::Running,
+        };
+        let mut intents = [TenantIntent { version: version.to_owned(), ..tenant(1) }];
+        intents[0].decide(decided);
+        let seen = TenantSeen { open_command: open_command.map(str::to_owned), ..TenantSeen::default() };
+        builder.repeat();
+        let report = builder.build(&cluster(&facts, &intents, vec![status(&intents[0], &seen, &condition)]), true).expect("it is required");
+        accept(&mut builder);
+        report.tenants[0].trouble.is_some()
+    };
+    let mut cycle = |version, open_command| [Asleep, Waking, Awake].map(|decided| has_trouble(version, decided, open_command));
+    assert_eq!([cycle("1", None), cycle("2", None), cycle("2", None)], [[false; 3], [false, true, false], [false; 3]]);
+    assert_eq!(cycle("2", Some("it has not run")), [false, true, false]);
+}
+
+#[test]
 fn a_restart_between_two_reports_is_a_trouble_until_the_service_has_had_time_to_act_on_it() {
     let (mut builder, facts, intents) = (ReportBuilder::default(), ClusterFacts::default(), [tenant(1)]);
     // Returns the reported trouble; empty if the tenant is reported without a trouble, and `None` if it is not reported.

@@ -33,7 +33,9 @@ const PREPARED: &str = "roadstead.dev/prepared";
 impl Task {
     pub(super) fn follow_start(&mut self, work: &TenantWork<'_>, wish: &Wish) {
         let (intent, sharing) = (&work.desired.intent, &mut self.sharing);
-        let start = plan_of(work.desired).filter(|_| sharing.is_dormant && intent.role == Role::Run).map(|plan| work.start(plan));
+        // A new agent may wake a tenant before this task has seen it sleep.
+        let may_be_starting = sharing.is_dormant && intent.role == Role::Run || intent.wakes();
+        let start = plan_of(work.desired).filter(|_| may_be_starting).map(|plan| work.start(plan));
         let start = start.map(|start| if wish.is_stopping() { Start::NotBegun } else { start });
         sharing.partly_started = (start == Some(Start::Partly)).then(|| sharing.partly_started.unwrap_or_else(Instant::now));
         let is_starting =
