@@ -43,7 +43,7 @@ pub(crate) fn host(bytes: &[u8]) -> Option<&str> {
 /// # Errors
 /// The client has given up.
 pub(crate) async fn hold(stream: &TcpStream, gate: &Gate, bytes: usize) -> io::Result<Option<Instant>> {
-    let (mut deadline, mut next) = (None, [0]);
+    let (mut deadline, mut next, _use) = (None, [0], gate.begin_use());
     tokio::select! {
         biased;
         _asked_again_later = gate.admit(false, || CONNECTION_BYTES + bytes, &mut deadline) => {}

@@ -80,7 +80,8 @@ pub(crate) async fn proxy(gate: Gate, mut request: Request<Incoming>, mut deadli
         return answer;
     }
     let visit = gate.visit(&request);
-    let open = matches!(visit, Some((Visit::Counts | Visit::WantsPage, _))).then(|| gate.begin_use());
+    // Without rules, every request counts: a new gate may learn only later that its tenant sleeps.
+    let open = (!matches!(visit, Some((Visit::Ignored(_), _)))).then(|| gate.begin_use());
     match visit {
         Some((Visit::Ignored(status), true)) => return not_cached(refuse(request, (status, ASLEEP)).await),
         Some((Visit::WantsPage, true)) => {

@@ -66,22 +66,21 @@ impl Shop {
     }
 
     async fn outlasts_a_command_that_hangs(&self) -> Result<()> {
-        let database = || self.clusters.kubectl_in(self.entry, SHOP, &["get", "pod", "db-0", "--output=jsonpath={.metadata.uid}"]);
-        let before = database()?;
+        let has_trouble = async |text: &str| {
+            let trouble = self.clusters.status(SHOP)?["trouble"].to_string();
+            trouble.contains(text).then_some(()).context(trouble)
+        };
         self.set_hostname("hangs.example", &[])?;
         until("the new hostname answers", || self.clusters.ask(self.entry, "hangs", ("GET", "/"), "")).await?;
-        until("the command is reported", || async {
-            let trouble = self.clusters.status(SHOP)?["trouble"].to_string();
-            trouble.contains("hangs.example").then_some(()).context(trouble)
-        })
-        .await?;
+        until("the command is reported", || has_trouble("hangs.example")).await?;
         self.set_hostname("last.example", &[])?;
         until("the last hostname answers", || self.clusters.ask(self.entry, "last", ("GET", "/"), "")).await?;
-        assert_eq!(self.sites()?, ["shop.example", "hangs.example"], "a command waits for the one before it");
         let agents = ["delete", "pods", "--namespace=roadstead-system", "--selector=app.kubernetes.io/name=roadstead-agent"];
         tokio::task::block_in_place(|| self.clusters.whole[self.entry].kubectl(&agents))?;
+        until("the new agent names the pod", || has_trouble("may still run in pod db-0")).await?;
+        assert_eq!(self.sites()?, ["shop.example", "hangs.example"], "a command waits for the one before it");
+        self.clusters.kubectl_in(self.entry, SHOP, &["delete", "pod", "db-0", "--grace-period=1"])?;
         until("the last command has run", || async { (self.sites()?.len() == 3).then_some(()).context("it has not") }).await?;
-        ensure!(database()? != before, "the pod with the outdated command was not replaced");
         self.set_hostname("last.example", &["--wait", "--timeout", "300s"]).map(drop)
     }
 

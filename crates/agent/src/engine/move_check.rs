@@ -63,7 +63,7 @@ pub(super) fn source_obstacle(tenant: &DesiredTenant, seen: &TenantSeen) -> Opti
     let found = match &tenant.rendered {
         Err(why) => Some(why.clone()),
         // A program that is starting may miss the signal to end, and requests would wait for its whole grace period.
-        Ok(_) if tenant.intent.wakes() => Some("it is waking".to_owned()),
+        Ok(_) if tenant.intent.wakes() => Some("it was woken, and is not ready yet".to_owned()),
         Ok(rendered) => {
             undone_class_change(tenant, seen).or_else(|| given_secrets::missing(&tenant.intent, rendered).next()).or_else(untried)
         }

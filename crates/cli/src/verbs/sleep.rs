@@ -121,10 +121,14 @@ pub(super) async fn until_answered(client: &Client, names: &[String], waiting: W
     until(client, names, waiting, "in the ordered state", |name, found| {
         let sleep = found.and_then(|tenant| tenant.status.as_ref()?.sleep);
         check_state(name, found)?;
-        if sleep.is_some_and(|sleep| sleep.order() != v1::SleepOrder::Unspecified) {
-            return Err(Unmet::Yet(format!("{name} has an order that the agent of its cluster has not answered yet")));
-        }
-        Ok(())
+        let what = match sleep.unwrap_or_default().order() {
+            v1::SleepOrder::Unspecified => return Ok(()),
+            v1::SleepOrder::Sleep => {
+                "is not asleep yet: its agent stops it, or waits up to 90 s for a start, an update, its gate or a backup"
+            }
+            v1::SleepOrder::Wake => "has an order to wake that the agent of its cluster has not answered yet",
+        };
+        Err(Unmet::Yet(format!("{name} {what}")))
     })
     .await
 }

@@ -13,7 +13,7 @@ use crate::ledger::{Ledger, Refusal, Residents};
 use crate::model::spare::{Spare, Stock, spare_owner};
 use crate::model::{
     ClusterId, Command, Desired, Millis, Name, PreferenceTerm, Requests, ShardId, SpareCommand, TaintEffect, Tenant, TenantId, TenantSpec,
-    Timestamp,
+    Timestamp, TroubleKind,
 };
 use crate::rules::resolve;
 use crate::rules::rollout::check_no_rollout;
@@ -115,7 +115,8 @@ impl WorkingCopy {
 fn worth_keeping<'a>(state: &State, stock: &Stock, spares: &'a [Tenant], now: Timestamp) -> Vec<&'a Tenant> {
     let unready_since = |spare: &Tenant| state.trouble_of(spare.id).map_or(spare.created_at, |trouble| trouble.since);
     let (mut kept, unready): (Vec<_>, Vec<_>) = spares.iter().partition(|spare| ready_place(state, spare).is_some());
-    kept.extend(unready.into_iter().filter(|spare| now.since(unready_since(spare)) < BROKEN_AFTER));
+    let has_lost_volume = |spare: &Tenant| state.trouble_of(spare.id).is_some_and(|trouble| trouble.kind == TroubleKind::VolumeLost);
+    kept.extend(unready.into_iter().filter(|spare| now.since(unready_since(spare)) < BROKEN_AFTER && !has_lost_volume(spare)));
     kept.truncate(stock.wanted as usize);
     kept
 }

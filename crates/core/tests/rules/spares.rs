@@ -310,6 +310,15 @@ fn a_spare_that_stays_broken_is_replaced_unless_its_cluster_is_silent() {
 }
 
 #[test]
+fn a_spare_that_has_lost_a_volume_is_replaced_at_once() {
+    let mut fleet = stocked_fleet(5, 1);
+    let broken = fleet.spares().remove(0);
+    fleet.report_facts(broken.spec.name.as_str(), &[], Some((TroubleKind::VolumeLost, "volume data is gone")));
+    (0..2).for_each(|_| fleet.tend_spares());
+    assert!(matches!(&fleet.spares()[..], [new] if new.id != broken.id));
+}
+
+#[test]
 fn spares_block_no_deletion_of_their_class_version_or_cluster() {
     let mut fleet = stocked_fleet(5, 2);
     let mut other = fleet.clone();

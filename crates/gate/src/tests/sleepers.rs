@@ -9,7 +9,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
-use super::{LONG, NO_CONTENT, get, listen, next_request, read_to, send, status_of};
+use super::{LONG, NO_CONTENT, get, listen, next_request, read_to, send, start_gate, status_of, until_held};
 use crate::{Ignored, SharedPod, Site, SitePort, Sleep, Traffic, Update, Usage};
 
 const SHOP: &str = "shop";
@@ -161,4 +161,16 @@ async fn a_restarted_gate_serves_its_sites_without_an_agent() {
         tokio::task::yield_now().await;
     }
     agent.serve(&mut get(agent.port, "/").await).await;
+}
+
+#[tokio::test]
+async fn a_request_that_arrives_before_the_rules_wakes_the_tenant() {
+    // The gate holds the first request unread, and has to read the second to find its host.
+    for head in ["GET / HTTP/1.1\r\nhost: shop.example\r\n\r\n", "GET http://shop.example/ HTTP/1.0\r\n\r\n"] {
+        let (gate, port) = start_gate(crate::Limits { time: LONG, ..Default::default() }).await;
+        let _client = send(port, head).await;
+        until_held(&gate, 1).await;
+        gate.set_sleep(Some(Sleep { is_asleep: true, ..Sleep::default() }));
+        assert_eq!([gate.take_use(), gate.take_use()], [true; 2], "{head}");
+    }
 }

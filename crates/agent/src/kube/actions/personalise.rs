@@ -53,18 +53,18 @@ impl TenantWork<'_> {
         self.attempts(std::mem::take);
     }
 
-    /// Another command may run on after a restart of the agent or a lost connection, and overwrite the result of `next`. It ends with its pod.
-    async fn end_abandoned_command(&self, next: &Exec, record: &Record) -> Result<(), Failed> {
+    /// Another command may run on after a restart of the agent or a lost connection, and overwrite the result of `next`. Only the end of its
+    /// pod ends it. That would interrupt a tenant that serves, so an operator chooses the time.
+    fn check_no_abandoned_command(&self, next: &Exec, record: &Record) -> Result<(), Failed> {
         let Some(started) = record.personalising.as_ref().filter(|started| started.key != next.key()) else { return Ok(()) };
-        let Some((pod, uid)) = self.pods(|pod| *pod.uid == *started.pod_uid && !pod.ended).pop() else { return Ok(()) };
-        self.delete_pod(&pod, uid).await?;
-        let what = format!("pod {pod} is replaced, because an outdated command of `personalise` may still run in it");
-        self.writer.notices.add_repair(&self.desired.intent, &what);
-        Err(errors::retry(what))
+        let Some((pod, _)) = self.pods(|pod| *pod.uid == *started.pod_uid && !pod.ended).pop() else { return Ok(()) };
+        Err(errors::retry(format!(
+            "an outdated command of `personalise` may still run in pod {pod}; delete the pod to let the new one run"
+        )))
     }
 
     async fn start_command(&self, command: &Exec, record: &mut Record) -> Result<RunningCommand, Failed> {
-        self.end_abandoned_command(command, record).await?;
+        self.check_no_abandoned_command(command, record)?;
         let no_pod = || errors::retry(format!("{} has no running pod for the command of `personalise`", command.target));
         let pods = self.pods(|pod| *pod.owner == *command.target && !pod.ended && !pod.deleting);
         let (pod, uid) = pods.first().ok_or_else(no_pod)?;

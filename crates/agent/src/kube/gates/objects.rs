@@ -54,6 +54,10 @@ fn own_service(cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered,
     Some(body)
 }
 
+fn has_ending_member(ns: &NamespaceState) -> bool {
+    ns.pods.values().any(|pod| pod.deleting && !pod.ended && pod.owner.starts_with("StatefulSet/"))
+}
+
 /// How far the start of a tenant has got.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Start {
@@ -289,6 +293,11 @@ impl TenantWork<'_> {
         }
     }
 
+    /// Whether the successor of a StatefulSet's pod waits for its end.
+    pub(super) fn awaits_pod_end(&self) -> bool {
+        self.read_namespace(|_, ns| Some(has_ending_member(ns))) == Some(true)
+    }
+
     pub(super) fn start(&self, plan: &GatePlan) -> Start {
         let found = self.read_namespace(|cluster, ns| {
             let rendered = self.rendered().ok()?;
@@ -301,7 +310,7 @@ impl TenantWork<'_> {
                 return None;
             }
             // The status of a StatefulSet counts a pod that is ending as ready.
-            let is_ending = ns.pods.values().any(|pod| pod.deleting && !pod.ended && pod.owner.starts_with("StatefulSet/"));
+            let is_ending = has_ending_member(ns);
             // An operator needs longer to start its database than a gate waits for other workloads.
             Some(if operators::unstarted(cluster, ns, rendered).is_some() {
                 Start::Begun

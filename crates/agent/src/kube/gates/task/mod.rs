@@ -1,10 +1,11 @@
 //! The task that looks after one tenant's gate: starts it, leads the Service to it, gives it orders, and removes it.
 //!
 //! The task keeps nothing that a restarted agent would need. While the tenant runs, the Service leads to the gate only as long as the gate
-//! answers. `readiness` says whether the tenant may be stopped, and `leaving` decides when the gate ends.
-//! `sharing` gives the place of this gate to the shared gate while the tenant may sleep.
+//! answers. `readiness` says whether the tenant may be stopped, and `leaving` decides when the gate ends. `partly_started` limits
+//! the wait for other workloads. `sharing` gives the place of this gate to the shared gate while the tenant may sleep.
 
 mod leaving;
+mod partly_started;
 mod readiness;
 mod sharing;
 
@@ -20,6 +21,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
+use self::partly_started::PartlyStarted;
 use super::control::Control;
 use super::objects::Start;
 use super::shared::SharedGate;
@@ -88,7 +90,7 @@ struct Known {
     outlasting: usize,
     /// Whether the gate's pod has ended while it should hold requests.
     has_left_hold: bool,
-    partly_started: Option<Instant>,
+    partly_started: Option<PartlyStarted>,
     /// The UID and the restarts of the pod that was last connected, and how often that has changed.
     pod: Option<(Box<str>, u32)>,
     ends: u32,
@@ -235,7 +237,10 @@ impl Task {
         match start {
             Start::NotBegun => false,
             Start::Begun => passes,
-            Start::Partly => passes || self.gate.partly_started.get_or_insert_with(Instant::now).elapsed() >= patience,
+            Start::Partly => {
+                let now = Instant::now();
+                passes || self.gate.partly_started.get_or_insert(PartlyStarted::at(now)).is_over(work.awaits_pod_end(), patience, now)
+            }
             Start::Complete => true,
         }
     }
