@@ -29,6 +29,14 @@ async fn a_sleeper_moves_without_waking_and_loses_no_request() -> Result<()> {
     assert_eq!(customers.check(&volume.join("orders")).await?.contradictions, [""; 0]);
 
     world.run(&["sleep", "acme", "--wait"])?;
+    world.apply(&format!("{}  sleep: {{after: 1s}}\n", class("2.0.0")?))?;
+    world.apply("{apiVersion: roadstead.dev/v1, kind: Tenant, metadata: {name: acme}, spec: {owner: acme, class: web@2.0.0}}")?;
+    let untried = world.run(&["rollout", "web@2.0.0", "--wait"]).expect_err("no tenant has started with the version");
+    assert!(format!("{untried:#}").contains("roadstead wake acme --wait"), "{untried:#}");
+    world.run(&["wake", "acme", "--wait"])?;
+    until("the version is proved", async || world.run(&["rollout", "web@2.0.0", "--wait"])).await?;
+
+    world.run(&["sleep", "acme", "--wait"])?;
     std::fs::write(volume.join("../../../../broken"), "")?;
     world.run(&["wake", "acme", "--wait", "--timeout", "10s"]).expect_err("a tenant that cannot start is not awake");
     Ok(())

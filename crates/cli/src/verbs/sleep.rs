@@ -124,7 +124,7 @@ pub(super) async fn until_answered(client: &Client, names: &[String], waiting: W
         let what = match sleep.unwrap_or_default().order() {
             v1::SleepOrder::Unspecified => return Ok(()),
             v1::SleepOrder::Sleep => {
-                "is not asleep yet: its agent stops it, or waits up to 90 s for a start, an update, its gate or a backup"
+                "is not asleep yet: its agent stops it, or waits for a request, a start, an update, its gate or a backup"
             }
             v1::SleepOrder::Wake => "has an order to wake that the agent of its cluster has not answered yet",
         };

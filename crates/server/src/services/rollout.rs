@@ -170,7 +170,9 @@ fn check_version_runs(state: &State, start: &Start) -> Result<(), ApiError> {
     let Start { class, version, options, .. } = start;
     let troubled: Vec<Tenant> = all_troubled_with(state, class, version);
     let canary = troubled_canary(state, class, version);
-    let Some(name) = troubled.first().or(canary.as_ref()).map(|tenant| &tenant.spec.name) else { return Ok(()) };
+    let Some(name) = troubled.first().or(canary.as_ref()).map(|tenant| &tenant.spec.name) else {
+        return check_version_was_tried(state, start);
+    };
     let allowed = options.max_failing.among(state.class_use(class.as_str(), version));
     let extent = if canary.is_some() {
         "no tenant runs well with it".to_owned()
@@ -181,6 +183,19 @@ fn check_version_runs(state: &State, start: &Start) -> Result<(), ApiError> {
     };
     let problem = format!(
         "no tenant is left to change, but tenant {name} has or had a trouble with version {version}, and {extent}; see `roadstead events {name}`"
+    );
+    Err(refused(state, &Rejection::InUse { kind: Kind::Class, name: class.to_string(), problem }))
+}
+
+/// Sleepers get a version from their documents without starting, and no roll-out wakes a tenant that it need not change.
+fn check_version_was_tried(state: &State, Start { class, version, .. }: &Start) -> Result<(), ApiError> {
+    let has_version = |it: &Tenant| it.spec.class == *class && it.spec.version == *version && !it.spec.is_spare() && !it.phase.is_deleted();
+    let tenants = || state.tenants_after(None).filter(has_version);
+    let is_untried = tenants().all(|tenant| state.has_untried_version(tenant.id));
+    let Some(Tenant { spec, .. }) = tenants().take_while(|_| is_untried).find(|tenant| state.is_asleep(tenant.id)) else { return Ok(()) };
+    let problem = format!(
+        "no tenant is left to change, but none has started with version {version}; run `roadstead wake {} --wait`, then repeat the command",
+        spec.name
     );
     Err(refused(state, &Rejection::InUse { kind: Kind::Class, name: class.to_string(), problem }))
 }

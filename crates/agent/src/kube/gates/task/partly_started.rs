@@ -4,25 +4,23 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::OTHERS_WITHIN;
-
-/// For this long, the end of a StatefulSet's old pod does not count. It covers the default grace period.
-const ENDS_WITHIN: Duration = Duration::from_secs(35);
+/// The wait while the pod of a StatefulSet is replaced, which is usually the database. It may use its grace period of 30 s, and its
+/// successor must attach the disk.
+const REPLACED_WITHIN: Duration = Duration::from_secs(55);
 
 pub(super) struct PartlyStarted {
     since: Instant,
-    /// When the old pod of a StatefulSet was last seen ending.
-    ending_at: Instant,
+    replaces_pod: bool,
 }
 
 impl PartlyStarted {
     pub(super) fn at(now: Instant) -> Self {
-        Self { since: now, ending_at: now }
+        Self { since: now, replaces_pod: false }
     }
 
-    pub(super) fn is_over(&mut self, is_ending: bool, patience: Duration, now: Instant) -> bool {
-        self.ending_at = if is_ending { now.min(self.since + ENDS_WITHIN) } else { self.ending_at };
-        now - self.since >= patience && now - self.ending_at >= OTHERS_WITHIN
+    pub(super) fn is_over(&mut self, has_ending_pod: bool, patience: Duration, now: Instant) -> bool {
+        self.replaces_pod |= has_ending_pod;
+        now - self.since >= if self.replaces_pod { REPLACED_WITHIN } else { patience }
     }
 }
 
@@ -31,12 +29,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_wait_begins_when_an_old_pod_has_ended_unless_that_pod_is_stuck() {
+    fn requests_wait_longer_for_the_successor_of_a_pod_but_not_for_ever() {
         let released_after = |ends_after: u64| {
-            let began = Instant::now();
+            let (began, patience) = (Instant::now(), Duration::from_secs(10));
             let mut wait = PartlyStarted::at(began);
-            (0..).find(|second| wait.is_over(*second <= ends_after, OTHERS_WITHIN, began + Duration::from_secs(*second)))
+            (0..).find(|second| wait.is_over(*second < ends_after, patience, began + Duration::from_secs(*second)))
         };
-        assert_eq!([0, 30, 1000].map(released_after), [10, 40, 45].map(Some));
+        assert_eq!([0, 1, 1000].map(released_after), [10, 55, 55].map(Some));
     }
 }
