@@ -36,7 +36,7 @@ async fn a_tenant_is_put_to_sleep_shown_as_asleep_and_woken() {
     let service = one_tenant().await;
     assert_ne!(service.line("sleep shop").await.says("sleep").code, 0, "its agent has not reported that it may sleep");
     report(&service, "shop", Activity::Awake).await;
-    sleep_answered_with(&service, Activity::Awake).await.exits(1).says("tenant/shop is Running: a request, a connection, a Job");
+    sleep_answered_with(&service, Activity::Awake).await.exits(1).says("tenant/shop is Running: a request, a connection or a Job");
     sleep_answered_with(&service, Activity::Asleep).await.exits(0).says("tenant/shop ordered to sleep\ntenant/shop is Asleep\n");
 
     assert_eq!(service.line("get tenants --phase asleep -o name").await.out, "tenant/shop\n");
