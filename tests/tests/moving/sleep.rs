@@ -92,6 +92,7 @@ async fn a_command_personalises_a_spare_and_its_clone_once() -> Result<()> {
     until("both commands have run in their order", in_order).await?;
 
     place("broken", "2s").expect_err("a tenant whose command fails is not ready");
+    until("the command is named", async || has_trouble("broken", "the command `sh")).await?;
     until("the failure is reported", async || has_trouble("broken", "exit status: 1")).await
 }
 

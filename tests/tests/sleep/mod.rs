@@ -75,10 +75,11 @@ impl Shop {
         until("the command is reported", || has_trouble("hangs.example")).await?;
         self.set_hostname("last.example", &[])?;
         until("the last hostname answers", || self.clusters.ask(self.entry, "last", ("GET", "/"), "")).await?;
+        assert_eq!(self.sites()?, ["shop.example", "hangs.example"], "a command waits for the one before it");
         let agents = ["delete", "pods", "--namespace=roadstead-system", "--selector=app.kubernetes.io/name=roadstead-agent"];
         tokio::task::block_in_place(|| self.clusters.whole[self.entry].kubectl(&agents))?;
         until("the new agent names the pod", || has_trouble("may still run in pod db-0")).await?;
-        assert_eq!(self.sites()?, ["shop.example", "hangs.example"], "a command waits for the one before it");
+        assert_eq!(self.sites()?, ["shop.example", "hangs.example"], "it also waits for the command of an earlier agent");
         self.clusters.kubectl_in(self.entry, SHOP, &["delete", "pod", "db-0", "--grace-period=1"])?;
         until("the last command has run", || async { (self.sites()?.len() == 3).then_some(()).context("it has not") }).await?;
         self.set_hostname("last.example", &["--wait", "--timeout", "300s"]).map(drop)
@@ -139,7 +140,7 @@ impl Shop {
     }
 
     async fn wakes_in_order_if_its_agent_ends_while_it_falls_asleep(&mut self) -> Result<()> {
-        until("the database is told to stop", || async {
+        until("the database is scaled to zero", || async {
             self.clusters.run(&["sleep", SHOP])?;
             self.clusters.kubectl_in(0, SHOP, &["wait", "statefulset/db", "--for=jsonpath={.spec.replicas}=0", "--timeout=20s"])
         })

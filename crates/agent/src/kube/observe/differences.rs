@@ -28,8 +28,12 @@ pub(crate) fn body_to_apply(cluster: &ClusterState, ns: &NamespaceState, rendere
 
 /// Whether a tenant should run, and the agent still holds one of its workloads stopped.
 pub(crate) fn is_starting(cluster: &ClusterState, ns: &NamespaceState, desired: &DesiredTenant, rendered: &Rendered) -> bool {
+    desired.intent.role == Role::Run && has_held_workload(cluster, ns, rendered)
+}
+
+pub(super) fn has_held_workload(cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered) -> bool {
     let is_held = |it: &Manifest| roadstead_class::scales(&it.id.kind) && cluster.object(ns, &it.id).is_some_and(|live| live.held_stopped);
-    desired.intent.role == Role::Run && rendered.part(Part::Workloads).any(is_held)
+    rendered.part(Part::Workloads).any(is_held)
 }
 
 /// Identifies what an apply asks for. The desired body can change without a new rendering, for example when an update ends.

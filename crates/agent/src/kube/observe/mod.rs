@@ -36,7 +36,7 @@ mod parts;
 
 use std::collections::BTreeMap;
 
-use roadstead_class::{Manifest, Rendered, SecretPlan, scales};
+use roadstead_class::{Rendered, SecretPlan};
 use roadstead_core::model::migration::{Side, Stage};
 use roadstead_core::model::{Name, RISKY_STOP, Role, TenantId};
 use roadstead_core::reconcile::{NamespaceSeen, Part, PartSeen, TenantSeen, VolumeSeen};
@@ -109,8 +109,7 @@ pub(crate) fn compare(cluster: &ClusterState, desired: &DesiredTenant, namespace
         || ns.pods.values().any(|pod| pod.may_be_starting(jiff::Timestamp::now().as_second()));
     seen.has_gate = rendered.is_some_and(|rendered| matches!(rendered.gate, Some(Ok(_)))) && gated::has_gate(cluster, ns);
     seen.may_sleep = gated::leads_to_shared_gate(cluster, ns);
-    let is_held = |it: &Manifest| scales(&it.id.kind) && cluster.object(ns, &it.id).is_some_and(|live| live.held_stopped);
-    seen.is_stop_begun = rendered.is_some_and(|rendered| rendered.part(Part::Workloads).any(is_held))
+    seen.is_stop_begun = rendered.is_some_and(|rendered| differences::has_held_workload(cluster, ns, rendered))
         || ns.recorded().is_some_and(|record| !record.stopping.is_empty());
     seen.open_command = ns.record.as_ref().zip(rendered).and_then(|(record, rendered)| record.personalised.waits_for(rendered));
     seen.has_running_job = ns.pods.values().any(|pod| pod.owner.starts_with("Job/") && !pod.ended && !pod.deleting);
