@@ -198,9 +198,21 @@ impl FeatureLevel {
 
     /// Agents report which tenants sleep, pools count sleepers with a share, and classes have spares.
     pub const SLEEP: Self = Self(24);
+
+    /// The order of backups does not depend on a cluster's clock, and only an order to shorten a backup's life shortens it.
+    pub const KEPT_BACKUPS: Self = Self(25);
+
+    /// A tenant that returns from a backup store, or is cloned, finds its data and its earlier backups.
+    pub const RETURNING_TENANTS: Self = Self(25);
+
+    /// A change that ends or lessens a tenant's share is admitted like greater requests. Roll-outs wake sleepers that would skip a version.
+    pub const ADMITTED_SHARES: Self = Self(25);
+
+    /// The causes of aborts and troubles are stored as types.
+    pub const TYPED_CAUSES: Self = Self(25);
 }
 
 /// The level of the first release.
 pub const FIRST_LEVEL: FeatureLevel = FeatureLevel(1);
 /// The highest level that this version understands.
-pub const SUPPORTED_LEVEL: FeatureLevel = FeatureLevel(24);
+pub const SUPPORTED_LEVEL: FeatureLevel = FeatureLevel(25);
