@@ -4,10 +4,10 @@
 //! names and amounts are refused. Texts for people are shortened, and unknown values from newer agents are left out.
 
 use roadstead_api::v1;
-use roadstead_api::v1::trouble::Kind as WireKind;
+use roadstead_api::v1::trouble::{Cause as WireCause, Kind as WireKind};
 use roadstead_core::model::{
-    MAX_TROUBLE_BYTES, MAX_VOLUMES, Name, Observation, ObservedFacts, ObservedPhase, ObservedTenant, Report, TroubleKind, VolumeUid,
-    one_line,
+    MAX_TROUBLE_BYTES, MAX_VOLUMES, Name, Observation, ObservedFacts, ObservedPhase, ObservedTenant, Report, TroubleCause, TroubleKind,
+    VolumeUid, one_line,
 };
 
 use crate::check::{At, Check};
@@ -85,7 +85,21 @@ pub(crate) fn wire_trouble(kind: TroubleKind, why: String) -> v1::Trouble {
         TroubleKind::HeldBack => WireKind::HeldBack,
         TroubleKind::Warning => WireKind::Warning,
     };
-    v1::Trouble { kind: wire.into(), why, since: None, stop_loses_volume: kind == TroubleKind::VolumeDeleting }
+    let cause = TroubleCause::of(&why).map_or(WireCause::Unspecified, wire_cause).into();
+    v1::Trouble { kind: wire.into(), why, since: None, stop_loses_volume: kind == TroubleKind::VolumeDeleting, cause }
+}
+
+fn wire_cause(cause: TroubleCause) -> WireCause {
+    match cause {
+        TroubleCause::NotReadyInTime => WireCause::NotReadyInTime,
+        TroubleCause::Stopping => WireCause::Stopping,
+        TroubleCause::UnfinishedCopy => WireCause::UnfinishedCopy,
+        TroubleCause::StillForwards => WireCause::StillForwards,
+        TroubleCause::OrphanInTarget => WireCause::OrphanInTarget,
+        TroubleCause::FindsOwnVolumes => WireCause::FindsOwnVolumes,
+        TroubleCause::LaterEpoch => WireCause::LaterEpoch,
+        TroubleCause::UndoneClassChange => WireCause::UndoneClassChange,
+    }
 }
 
 /// Shortens a reason and removes its control characters.

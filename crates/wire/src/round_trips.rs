@@ -240,7 +240,8 @@ fn a_clusters_details_stay_the_same() {
 
 #[test]
 fn an_observed_tenant_stays_the_same() {
-    let trouble = v1::Trouble { kind: v1::trouble::Kind::VolumeLost.into(), why: "deleted".into(), since: None, stop_loses_volume: true };
+    let trouble =
+        v1::Trouble { kind: v1::trouble::Kind::VolumeLost.into(), why: "deleted".into(), stop_loses_volume: true, ..Default::default() };
     let wire = v1::SeenTenant {
         uid: TENANT_UID.into(),
         epoch: revision(2),

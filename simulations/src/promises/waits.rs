@@ -3,7 +3,7 @@
 //!
 //! The end of a run checks the rest: once the faults have ended, every operation must end.
 
-use roadstead_core::decide::{ITS_TURN, explain_moves};
+use roadstead_core::decide::explain_moves;
 use roadstead_core::model::migration::Step;
 use roadstead_core::model::plan::{MoveState, RunState};
 use roadstead_core::model::{Name, Phase, Tenant, TenantId};
@@ -50,7 +50,7 @@ impl Waits {
                 unexplained.push(Unexplained::Plan(name.clone()));
             }
             if run.state == RunState::Running && run.moves.contains(&MoveState::Waiting) {
-                let due = explain_moves(state, name, now).into_iter().filter(|(_, why)| why == ITS_TURN);
+                let due = explain_moves(state, name, now).into_iter().filter(|(_, why)| roadstead_core::model::waits_for_turn(why));
                 unexplained.extend(due.map(|(index, _)| Unexplained::PlannedMove(name.clone(), index)));
             }
         }

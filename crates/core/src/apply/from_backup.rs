@@ -2,9 +2,11 @@
 //! of any data.
 
 use super::applier::Applier;
-use crate::model::backup::{CANNOT_SAVE, DID_NOT_STOP, HAS_LATER_EPOCH, Point, Restore, RestoreStage};
+use crate::model::backup::{Point, Restore, RestoreStage};
 use crate::model::secret::Resealed;
-use crate::model::{Binding, ClusterId, EventKind, FeatureLevel, Phase, Revision, Tenant, TenantId};
+use crate::model::{
+    Binding, ClusterId, EventKind, FeatureLevel, PRESENT_DATA, Phase, RestoreFailure, Revision, Tenant, TenantId, TroubleCause,
+};
 use crate::rules::backup::{facts_for_writing, with_version_of};
 
 impl Applier<'_> {
@@ -36,7 +38,7 @@ impl Applier<'_> {
     /// Whether a restored service has forgotten that this restore has ended, and that the tenant has moved on. A clone cannot begin again,
     /// because it would save its data in the original's repository.
     fn was_overtaken(&self, id: TenantId, open: &Restore) -> bool {
-        let is_blocked = self.state.trouble_of(id).is_some_and(|trouble| trouble.why.starts_with(HAS_LATER_EPOCH));
+        let is_blocked = self.state.trouble_of(id).is_some_and(|trouble| trouble.cause() == Some(TroubleCause::LaterEpoch));
         let has_own_repository = self.state.backups_of(id).is_some_and(|it| it.extras.origin.is_none());
         open.stage == RestoreStage::Write && is_blocked && has_own_repository && self.state.level() >= FeatureLevel::RESTORES_AFTER_MOVES
     }
@@ -94,8 +96,8 @@ impl Applier<'_> {
     pub(super) fn end_stage(&mut self, cluster: ClusterId, id: TenantId, stage: RestoreStage, result: Result<Vec<Resealed>, String>) {
         let is_forced = self.state.backups_of(id).is_some_and(|it| it.restoring().is_some_and(|open| Some(open.id) == it.extras.forced));
         let is_known = self.state.level() >= FeatureLevel::SURVIVING_DISKS;
-        let [is_stuck, cannot_save] =
-            [DID_NOT_STOP, CANNOT_SAVE].map(|start| is_known && result.as_ref().is_err_and(|why| why.starts_with(start)));
+        let failure = result.as_ref().err().and_then(|why| RestoreFailure::of(why)).filter(|_| is_known);
+        let (is_stuck, cannot_save) = (failure == Some(RestoreFailure::DidNotStop), failure == Some(RestoreFailure::CannotSave));
         match (stage, if cannot_save && is_forced { Ok(Vec::new()) } else { result }) {
             (RestoreStage::Save, Err(why)) if self.saves_after_failover(id) && (is_stuck || !is_forced) => {
                 self.change_restore(id, |restore| restore.error = why);
@@ -107,7 +109,7 @@ impl Applier<'_> {
             (RestoreStage::Save, Err(_)) if is_forced => self.begin_to_write(id),
             (RestoreStage::Write, Ok(secrets)) => self.finish_restore(cluster, id, secrets),
             (RestoreStage::Check | RestoreStage::Save, Err(why)) => {
-                let what = if stage == RestoreStage::Check { "the chosen backup" } else { "the backup of its present data" };
+                let what = if stage == RestoreStage::Check { "the chosen backup" } else { PRESENT_DATA };
                 self.abort_restore(id, &format!("{what}: {why}"));
                 self.change_backups(id, |backups| backups.failure = Some((Revision::default(), why)));
             }

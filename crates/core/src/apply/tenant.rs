@@ -6,6 +6,7 @@ use crate::model::{
     AdoptionControl, Binding, Cluster, ClusterId, Done, EventKind, FeatureLevel, Kind, MAX_REASON_BYTES, Name, Phase, Placement, Rejection,
     Revision, ShardId, Tenant, TenantId, TenantSpec, expect, in_use,
 };
+use crate::rules::conflict::{Operation, check_free};
 use crate::rules::migration::{changes_shape, cluster_without_room};
 use crate::rules::{adoption, check_adopt, check_new, check_quota, check_undelete, check_update, find_tenant, hostnames};
 
@@ -97,9 +98,7 @@ impl Applier<'_> {
         if tenant.spec.deletion_protection {
             return Err(in_use(Kind::Tenant, name.as_str(), "deletion protection is on; switch it off first"));
         }
-        if !purge {
-            crate::rules::check_not_restoring(self.state, &tenant)?;
-        }
+        check_free(self.state, &tenant, if purge { Operation::Purge } else { Operation::Delete })?;
         let (now, event) = (self.time(), Some(EventKind::Released { purge }));
         let releasing = |binding, since| Tenant { phase: Phase::Releasing { binding, since, purge }, ..tenant.clone() };
         match tenant.phase {

@@ -12,9 +12,10 @@ use crate::model::migration::{AbortCause, MoveOptions, Side, Stage};
 use crate::model::plan::{MoveState, RunState};
 use crate::model::shared_storage::Way;
 use crate::model::{ClusterId, EventKind, Millis, Phase, Rejection, Tenant, TenantId, Timestamp};
+use crate::rules::conflict::{Operation, first_conflict, held_by_trouble};
 use crate::rules::group::{groups_of, may_have_companions, possible_members};
 use crate::rules::maintenance::{Closed, Schedule, closed_clusters};
-use crate::rules::migration::{avoided_targets, check_movable, check_stop, held_by_trouble, loss_everywhere, recent_obstacles, refused};
+use crate::rules::migration::{avoided_targets, check_movable, check_stop, loss_everywhere, recent_obstacles, refused};
 use crate::rules::shared_storage::{needs_no_copy, way_of_next_move};
 use crate::state::{State, settled_place};
 
@@ -61,14 +62,13 @@ impl WorkingCopy {
             let options = MoveOptions { soak: state.drain_soak(cluster), ..MoveOptions::default() };
             // Sleepers come first, because their moves stop no pod.
             let ids = |asleep| state.tenants.of_cluster(cluster).filter(move |id| state.is_asleep(*id) == asleep);
-            for tenant in ids(true).chain(ids(false)).filter_map(|id| state.tenant_by_id(id)).filter(|tenant| !tenant.spec.is_spare()) {
+            for tenant in ids(true).chain(ids(false)).filter_map(|id| state.tenant_by_id(id)) {
                 if pass.is_over() || pass.counts.check_cluster(cluster).is_err() {
                     break;
                 }
                 let Some(binding) = settled_place(state, &tenant).filter(|binding| binding.cluster == cluster) else { continue };
-                let is_free = pass.counts.check_source(cluster, binding.shard).is_ok() && state.queued_move(tenant.id).is_none();
-                if is_free
-                    && held_by_trouble(state, &tenant).is_none()
+                if pass.counts.check_source(cluster, binding.shard).is_ok()
+                    && first_conflict(state, &tenant, Operation::Drain).is_none()
                     && self.moves.may_be_tried(tenant.id, pass.now)
                     && !was_just_aborted(state, &tenant, pass.now)
                 {

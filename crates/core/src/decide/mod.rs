@@ -59,7 +59,7 @@ pub use contacts::Contacts;
 pub use drain::{DrainForecast, Stuck, closed_windows_of_drain, forecast_drain, plans_before_drain};
 pub use move_counts::LimitReached;
 pub use move_forecast::{MoveForecast, forecast_move};
-pub use plans::{ITS_TURN, explain_moves};
+pub use plans::explain_moves;
 pub use queue_report::{QueueReport, QueuedBecause};
 pub use rebalance::{MAX_PLANNED, PlannedMove, plan_rebalance};
 pub use what_if::WhatIf;

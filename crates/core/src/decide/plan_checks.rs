@@ -19,6 +19,7 @@ use crate::model::{
     AffinityKind, AffinityTarget, ClusterId, Epoch, Name, Owner, Phase, Rejection, Tenant, TenantId, Timestamp, one_line, place_in,
 };
 use crate::rules::capacity::{Egress, Overdraft, check_planned_egress};
+use crate::rules::conflict::{Operation, first_conflict};
 use crate::rules::group::{groups_of, may_have_companions};
 use crate::rules::maintenance::{Closed, Schedule};
 use crate::rules::migration::{avoided_targets, blocked_targets, check_movable, copy_cost, fallback, has_data, last_failed_start, loss_in};
@@ -250,6 +251,9 @@ impl<'a> Progress<'a> {
         let Some(tenant) = self.state.tenant_by_id(planned.id) else { return never("the tenant was deleted") };
         let name = |id| self.state.cluster_name(id);
         let has_newer_place = |epoch: Epoch| epoch.incarnation > self.plan.revision.incarnation && !self.plan.purpose.is_failover();
+        let check_free = |operation| first_conflict(self.state, &tenant, operation).map_or(Ok(()), never);
+        // What would end even a failover comes first.
+        check_free(Operation::Failover)?;
         match tenant.phase {
             // The move may have happened after the backup, and the tenant may have returned for a reason.
             Phase::Bound { binding, .. } if binding.cluster == planned.source && has_newer_place(binding.epoch) => {
@@ -257,7 +261,6 @@ impl<'a> Progress<'a> {
             }
             Phase::Bound { binding, .. } if binding.cluster == planned.source => {}
             Phase::Bound { binding, .. } => return never(format!("the tenant is in {} now", name(binding.cluster))),
-            Phase::Moving(moving) if moving.deletion.is_some() => return never("the tenant was deleted"),
             Phase::Moving(moving) if moving.target.cluster == planned.source && self.may_move_on(&tenant) => {
                 if has_newer_place(moving.target.epoch) {
                     return never("the tenant has been moved or bound again since the restored backup");
@@ -271,14 +274,10 @@ impl<'a> Progress<'a> {
                 return Err(Turn::MuchLater(Wait::OwnSoak));
             }
             Phase::Moving(moving) => return never(format!("another request moves the tenant to {}", name(moving.target.cluster))),
-            Phase::Pending { .. } => return never("the tenant has lost its cluster, and waits for a place"),
-            Phase::Releasing { .. } | Phase::Retained { .. } | Phase::Purging { .. } => return never("the tenant was deleted"),
+            Phase::Pending { .. } | Phase::Releasing { .. } | Phase::Retained { .. } | Phase::Purging { .. } => {}
         }
-        if self.state.restore_of(tenant.id).is_some() && !self.plan.purpose.is_failover() {
-            return never("the tenant is being restored from a backup");
-        }
-        if self.state.queued_move(tenant.id).is_some() && !self.plan.purpose.is_failover() {
-            return never("another move of the tenant waits in the queue");
+        if !self.plan.purpose.is_failover() {
+            check_free(Operation::PlannedMove)?;
         }
         if let Some(pin) = tenant.spec.constraints.cluster.as_ref().filter(|pin| pin.as_str() != name(planned.target)) {
             return never(format!("the tenant is pinned to {pin} now"));

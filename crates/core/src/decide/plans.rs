@@ -10,12 +10,10 @@ use super::pass::Pass;
 use super::plan_checks::{Progress, Turn, Wait};
 use crate::model::group::{GroupCommand, GroupMove};
 use crate::model::plan::{MoveState, Plan, PlanCommand, Run, RunState, StoredPlan};
-use crate::model::{Command, Name, Owner, Timestamp};
+use crate::model::{Command, ITS_TURN, Name, Owner, Timestamp};
 use crate::rules::plan::{Ending, awaited_departure};
 use crate::state::State;
 
-/// What [`explain_moves`] returns for a move that nothing prevents.
-pub const ITS_TURN: &str = "it waits for its turn";
 /// The maximum number of waiting moves for which [`explain_moves`] searches a place.
 const MAX_EXPLAINED_SEARCHES: usize = 16;
 

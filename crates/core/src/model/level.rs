@@ -208,7 +208,7 @@ impl FeatureLevel {
     /// A change that ends or lessens a tenant's share is admitted like greater requests. Roll-outs wake sleepers that would skip a version.
     pub const ADMITTED_SHARES: Self = Self(25);
 
-    /// The causes of aborts and troubles are stored as types.
+    /// A mover's failed connection is a trouble of its own side, not of the other side.
     pub const TYPED_CAUSES: Self = Self(25);
 }
 

@@ -20,6 +20,7 @@ mod cluster;
 mod pool;
 mod policy;
 mod observed;
+mod sentences;
 mod adoption;
 mod tenant_spec;
 mod occupancy;
@@ -77,8 +78,8 @@ pub use id::{
 pub use level::{FIRST_LEVEL, FeatureLevel, SUPPORTED_LEVEL};
 pub use observed::{
     ClusterDetails, ClusterInfo, Enforced, Growth, GrowthGroup, KnownDetails, MAX_DETAIL_BYTES, MAX_DETAILS, MAX_TROUBLE_BYTES,
-    MAX_VERSION_BYTES, MAX_VOLUMES, MAX_WHY_BYTES, NetworkPolicies, ObservedFacts, ObservedPhase, ObservedTenant, Pressure, RISKY_STOP,
-    STILL_FORWARDS, TenantFacts, Trouble, TroubleKind, UNFINISHED_COPY, one_line, shorten_name, without_middle,
+    MAX_VERSION_BYTES, MAX_VOLUMES, MAX_WHY_BYTES, NetworkPolicies, ObservedFacts, ObservedPhase, ObservedTenant, Pressure, TenantFacts,
+    Trouble, TroubleKind, one_line, shorten_name, without_middle,
 };
 pub use occupancy::{Binding, MAX_OLD_COPIES, MAX_PLACES, Place, Placement, Places, Role, Share, quota_place};
 pub use outcome::{Done, Kind, Outcome, Rejection};
@@ -87,6 +88,9 @@ pub use pool::{EgressPrice, Pool, PoolKind, PoolPolicy, PoolSpec};
 pub use report::{DetailsReport, EntryReport, GrowthReport, Observation, Report};
 pub use request::{Ask, Request, Retry, RolloutAsk};
 pub use resources::{Bytes, MAX_QUANTITY, Millicores, PodSize, RESOURCE_COUNT, Requests, Resource, Resources};
+pub use sentences::{
+    ORPHAN_IN_TARGET, RISKY_STOP, RestoreFailure, STILL_FORWARDS, StayCause, TroubleCause, UNFINISHED_COPY, waits_for_turn,
+};
 pub use spec_change::SpecChange;
 pub use tenant::{MAX_REASON_BYTES, Phase, Tenant, place_in, places};
 pub use tenant_spec::{Desired, MAX_HOSTNAMES, MAX_VALUES_BYTES, TenantSpec};
@@ -94,9 +98,12 @@ pub use time::{Millis, Timestamp};
 pub use window::{DAY_MINUTES, MAX_OFFSETS, MAX_ZONE_BYTES, Window};
 
 pub(crate) use newest::{DrainAction, DrainRequest, MoveRequest, PutPolicy, PutPool};
-pub(crate) use observed::NOT_READY_WITHIN;
 pub(crate) use outcome::{check_bytes, expect, in_use, invalid, not_found};
 pub(crate) use resources::amount;
 pub(crate) use restore::{AwaitedOrders, ClaimedVolumes, DataClaim, Sighting};
+pub(crate) use sentences::{
+    BEING_STOPPED, ITS_TURN, NOT_READY_WITHIN, PRESENT_DATA, RUNS_ELSEWHERE, announces_copy, copy_sentence, forwarded_error,
+    undone_change_sentence,
+};
 pub(crate) use tenant::{Extras, places_in_phase, with_old_copies};
 pub(crate) use tenant_spec::GrownDeadline;

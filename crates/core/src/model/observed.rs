@@ -22,19 +22,6 @@ pub const MAX_DETAILS: usize = 64;
 /// The maximum length of the name of a group, zone or taint, in bytes.
 pub const MAX_DETAIL_BYTES: usize = 256;
 
-/// How agents of all versions begin the trouble `Blocked` of a tenant that has waited for too long.
-pub(crate) const NOT_READY_WITHIN: &str = "not ready within";
-/// Part of the trouble of a tenant in its soak time that might not stop, or not start again.
-pub const RISKY_STOP: &str = "a stop would be risky";
-
-/// The message for a tenant that is placed where an earlier migration has left a part of its data.
-pub const UNFINISHED_COPY: &str = "its volumes here are an unfinished copy from a lost cluster; save what you need, and delete the namespace or \
-                                   folder by hand: the tenant then starts with empty volumes";
-
-/// The trouble that a cluster reports when it has deleted a tenant's old volumes, and keeps only its routes and its gate.
-pub const STILL_FORWARDS: &str = "its volumes here are deleted, but requests still arrive, and are forwarded; change the DNS records of its \
-                                  hostnames, or end the forwarding with `roadstead migration finish`";
-
 /// The kind of a [`Trouble`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum TroubleKind {
@@ -64,21 +51,6 @@ pub struct Trouble {
     pub why: String,
     /// When the trouble of this kind began.
     pub since: Timestamp,
-}
-
-impl Trouble {
-    /// Whether the tenant waits for its pods or processes, or has waited for too long. A tenant may serve its clients with any other trouble,
-    /// and also while a Job fails.
-    pub(crate) fn is_about_serving_pods(&self) -> bool {
-        let waits = self.kind == TroubleKind::Waits || self.kind == TroubleKind::Blocked && self.why.starts_with(NOT_READY_WITHIN);
-        waits && !self.why.contains("Job/")
-    }
-
-    /// The class that a tenant has, and the class that the backup has for it, if this is a [`crate::reconcile::undone_class_change`].
-    pub(crate) fn undone_class_change(&self) -> Option<(&str, &str)> {
-        let (has, rest) = self.why.strip_prefix("it got ")?.split_once(" after the restored backup, which has ")?;
-        Some((has, rest.split_once(": ")?.0))
-    }
 }
 
 /// What agents have reported about a tenant.

@@ -6,9 +6,9 @@ use super::StayReason;
 use super::task::{Examined, Task};
 use crate::model::migration::{Moving, Side, Stage};
 use crate::model::{Binding, ClusterId, EventKind, Millis, Phase, Tenant, Timestamp};
+use crate::rules::conflict::held_by_trouble;
 use crate::rules::migration::{
-    blocked_targets, check_movable, held_by_trouble, loses_volume_if_stopped, predicted_restart, recent_obstacles, volume_bytes,
-    worse_targets,
+    blocked_targets, check_movable, loses_volume_if_stopped, predicted_restart, recent_obstacles, volume_bytes, worse_targets,
 };
 use crate::rules::shared_storage::way_of_next_move;
 

@@ -33,6 +33,7 @@ mod round;
 #[cfg(test)]
 mod tests;
 
+pub use crate::model::ORPHAN_IN_TARGET;
 pub use action::{Action, Condition, Step};
 pub use disks::{DiskSeen, DiskStep, DisksSeen, Sharers, disk_step, may_bind_disks, sharers_of};
 pub use limits::Limits;
@@ -42,4 +43,4 @@ pub use requests::{GateJob, gate_job};
 pub use restore_guard::undone_class_change;
 pub use round::{Round, reconcile};
 pub use seen::{ClassMark, ClusterSeen, NamespaceSeen, Part, PartSeen, TenantSeen, VolumeSeen};
-pub use step::{ORPHAN_IN_TARGET, finds_orphan, recorded_by_claim, volume_being_deleted};
+pub use step::{finds_orphan, recorded_by_claim, volume_being_deleted};

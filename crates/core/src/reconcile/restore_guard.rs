@@ -8,15 +8,12 @@ use crate::model::Role;
 use crate::model::intent::TenantIntent;
 
 /// A message for people if a restore has undone a change of the tenant's class version. The next change of the version ends this state.
-///
-/// The placement service reads this message from agents of all versions with `Trouble::undone_class_change`, so its wording up to the colon must stay.
 #[must_use]
 pub fn undone_class_change(wanted: &TenantIntent, seen: &TenantSeen) -> Option<String> {
     let mark = seen.class_mark.as_ref().filter(|mark| mark.set_at > wanted.restore.class_set_at)?;
     let (has, restored) = (&mark.class, wanted.class_version());
     let how = if seen.stopped { "stopped" } else { "as it is" };
-    (*has != restored)
-        .then(|| format!("it got {has} after the restored backup, which has {restored}: it stays {how} until you give it {has} again"))
+    (*has != restored).then(|| crate::model::undone_change_sentence(has, &restored, how))
 }
 
 /// The condition of a tenant that should run, but must be left as it is; `None` for any other tenant.

@@ -4,10 +4,7 @@ use super::{Action, ClassMark, Condition, NamespaceSeen, Part, PartSeen, Step, T
 use crate::model::backup::{FINDS_OWN_VOLUMES, HAS_LATER_EPOCH};
 use crate::model::intent::{Refill, TenantIntent, VolumeIntent};
 use crate::model::migration::{Side, Stage};
-use crate::model::{Epoch, Name, Role, STILL_FORWARDS, UNFINISHED_COPY};
-
-/// The message for a tenant for which [`finds_orphan`] holds.
-pub const ORPHAN_IN_TARGET: &str = "the target has an orphan of the tenant, which the copy would overwrite; save the data that you need, and delete the orphan by hand once no DNS record leads to it";
+use crate::model::{BEING_STOPPED, Epoch, Name, ORPHAN_IN_TARGET, Role, STILL_FORWARDS, UNFINISHED_COPY};
 
 /// The message for a tenant whose objects are being created or updated.
 const BEING_CREATED: &str = "its objects are being created";
@@ -239,7 +236,7 @@ fn stop_and_keep(wanted: &TenantIntent, seen: &TenantSeen, mut actions: Vec<Acti
     let condition = match (stopped, actions.is_empty()) {
         (true, true) => Condition::Stopped,
         (true, false) => Condition::Progressing(BEING_CREATED.to_owned()),
-        (false, _) => Condition::Progressing(with_stop_blocker("it is being stopped", seen)),
+        (false, _) => Condition::Progressing(with_stop_blocker(BEING_STOPPED, seen)),
     };
     let step = Step { actions, condition };
     if keeps_routes && !is_quiescing { with_forwarding(wanted, seen, step) } else { step }
@@ -292,7 +289,7 @@ fn remove(wanted: &TenantIntent, seen: &TenantSeen, mut actions: Vec<Action>) ->
 /// Deletes the old volumes, and keeps the routes for as long as the gate exists.
 fn only_forward(wanted: &TenantIntent, seen: &TenantSeen) -> Step {
     if !seen.stopped {
-        return Step { actions: vec![Action::Stop], condition: Condition::Progressing(with_stop_blocker("it is being stopped", seen)) };
+        return Step { actions: vec![Action::Stop], condition: Condition::Progressing(with_stop_blocker(BEING_STOPPED, seen)) };
     }
     let mut copies = seen.volumes.iter().filter(|(name, _)| !wanted.reattaches(name.as_str())).map(|(_, volume)| volume);
     let has_volumes = copies.clone().any(|volume| matches!(volume, VolumeSeen::Present { .. }));

@@ -1,7 +1,7 @@
 //! What backups ask of requests about tenants and classes.
 
 use crate::model::backup::{BackupPolicy, StoreSpec};
-use crate::model::{FeatureLevel, Kind, Rejection, Tenant, TenantSpec, in_use, invalid, not_found};
+use crate::model::{FeatureLevel, Kind, Rejection, TenantSpec, invalid, not_found};
 use crate::state::State;
 
 pub(crate) fn check_backups_supported(state: &State) -> Result<(), Rejection> {
@@ -28,9 +28,4 @@ pub(crate) fn check_backup_policy(state: &State, policy: Option<&BackupPolicy>, 
 pub(super) fn check_residency(store: &StoreSpec, tenant: &TenantSpec) -> Result<(), Rejection> {
     let Some(needed) = tenant.constraints.residency.as_ref().filter(|needed| **needed != store.residency) else { return Ok(()) };
     Err(invalid("spec.backup.store", format!("tenant {} needs the residency {needed:?}, which store {} lacks", tenant.name, store.name)))
-}
-
-pub(crate) fn check_not_restoring(state: &State, tenant: &Tenant) -> Result<(), Rejection> {
-    let refusal = |_| in_use(Kind::Tenant, tenant.spec.name.as_str(), "it is being restored from a backup; wait until that has ended");
-    state.restore_of(tenant.id).map(refusal).map_or(Ok(()), Err)
 }

@@ -7,6 +7,7 @@
 //! The rules about tenants, clusters, pools, reports and restores are items of this module. Each feature has a module of its own. Every rule
 //! about a single move is in [`migration`].
 
+pub mod conflict;
 mod resolve;
 mod quota;
 mod tenant;
@@ -38,7 +39,7 @@ mod sleep_level;
 pub mod spare;
 mod backup_policy;
 
-pub(crate) use backup_policy::{check_backup_policy, check_backups_supported, check_not_restoring, check_recovery_supported};
+pub(crate) use backup_policy::{check_backup_policy, check_backups_supported, check_recovery_supported};
 pub mod intent;
 mod orphans;
 mod static_volumes;

@@ -1,13 +1,12 @@
 //! Checks the commands about [secrets](crate::model::secret), and decides which clusters get a copy.
 
+use super::conflict::{Operation, check_free};
 use super::reporting_cluster;
 use crate::model::secret::{
     MAX_KEYS, MAX_SEALED_BYTES, MAX_SECRETS, PublicKey, Resealed, Sealed, SecretCommand, SecretIntent, SecretsIntent, SecretsReport,
     StoredSecret, TenantSecrets, is_key,
 };
-use crate::model::{
-    ClusterId, FeatureLevel, Kind, Name, Phase, Rejection, Tenant, TenantId, check_bytes, in_use, invalid, not_found, place_in,
-};
+use crate::model::{ClusterId, FeatureLevel, Kind, Name, Rejection, Tenant, TenantId, check_bytes, in_use, invalid, not_found, place_in};
 use crate::state::{State, clusters_of};
 
 /// Checks a command against the state.
@@ -91,13 +90,7 @@ pub fn check_supported(state: &State) -> Result<(), Rejection> {
 pub fn recipients(state: &State, tenant: &Tenant) -> Result<Vec<PublicKey>, Rejection> {
     check_supported(state)?;
     let refused = |problem: String| Rejection::InUse { kind: Kind::Tenant, name: tenant.spec.name.to_string(), problem };
-    if matches!(tenant.phase, Phase::Pending { .. }) {
-        return Err(refused("it has no cluster yet, and a secret is encrypted for a cluster: try again when it is placed".to_owned()));
-    }
-    super::spare::check_not_spare(tenant)?;
-    if tenant.phase.is_deleted() {
-        return Err(refused("it is deleted: undelete it first".to_owned()));
-    }
+    check_free(state, tenant, Operation::SetSecret)?;
     let key_of = |cluster: ClusterId| {
         state.secret_key(cluster).ok_or_else(|| {
             let name = state.cluster_name(cluster);

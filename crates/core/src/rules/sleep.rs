@@ -1,9 +1,10 @@
 //! Which reports and orders about sleep count, and which share a pool should have.
 
+use super::conflict::{Operation, check_free};
+use super::find_tenant;
 use super::sleep_level::check_supported;
-use super::{check_not_restoring, find_tenant};
 use crate::model::sleep::{Activity, FULL_SHARE, MAX_REPORTED, Order, SeenSleep, ShareAdvice, SleepIntent};
-use crate::model::{ClusterId, Desired, Kind, Name, Phase, Rejection, Resource, Role, Tenant, amount, in_use, invalid, place_in};
+use crate::model::{ClusterId, Kind, Name, Rejection, Resource, Role, Tenant, amount, in_use, invalid, place_in};
 use crate::state::State;
 
 /// The recommended share lies this many standard deviations above the peak. Even at the peak, a cluster then lacks room about once in 700
@@ -34,17 +35,12 @@ pub(crate) fn tenant_with_news(state: &State, cluster: ClusterId, seen: &SeenSle
 pub(crate) fn check_order(state: &State, name: &Name, order: Order) -> Result<Tenant, Rejection> {
     check_supported(state, "sleep", true)?;
     let tenant = find_tenant(state, name)?;
-    check_not_restoring(state, &tenant)?;
-    let problem = match tenant.phase {
-        phase if phase.is_deleted() => "it has been deleted; undelete it first",
-        _ if order == Order::Wake || state.sleep_of(tenant.id).is_some() => return Ok(tenant),
-        _ if tenant.spec.is_spare() => "it is a spare, and spares never sleep",
-        _ if tenant.spec.desired != Desired::Running => "it is hibernated, so it has no pods to stop",
-        Phase::Pending { .. } => "it waits for room and is in no cluster yet",
-        _ => {
-            "its agent has not reported that it may sleep; set `sleep: {after: 15m}` in the tenant or its class, and wait until the tenant runs"
-        }
-    };
+    check_free(state, &tenant, Operation::Wake)?;
+    if order == Order::Wake || state.sleep_of(tenant.id).is_some() {
+        return Ok(tenant);
+    }
+    check_free(state, &tenant, Operation::Sleep)?;
+    let problem = "its agent has not reported that it may sleep; set `sleep: {after: 15m}` in the tenant or its class, and wait until the tenant runs";
     Err(in_use(Kind::Tenant, name.as_str(), problem))
 }
 

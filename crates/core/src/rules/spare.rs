@@ -9,8 +9,8 @@ use super::sleep_level::check_supported;
 use crate::ledger::{Ledger, Refusal, Residents};
 use crate::model::spare::{MAX_SPARES, Per, Stock};
 use crate::model::{
-    Binding, ClassVersion, Cluster, ClusterState, Desired, Kind, Millis, Name, Phase, PoolKind, Rejection, TENANT_NAME, Tenant, TenantSpec,
-    Timestamp, in_use, invalid, places,
+    Binding, ClassVersion, Cluster, ClusterState, Desired, Millis, Name, Phase, PoolKind, Rejection, TENANT_NAME, Tenant, TenantSpec,
+    Timestamp, invalid, places,
 };
 use crate::state::State;
 
@@ -25,14 +25,6 @@ pub(crate) fn check_class(state: &State, class: &ClassVersion) -> Result<(), Rej
     }
     if class.template.contains(TENANT_NAME) || class.volumes.iter().any(|volume| volume.name.as_str().contains(TENANT_NAME)) {
         return Err(invalid("spec.spares", format!("the class names objects with `{TENANT_NAME}`, and objects cannot be renamed")));
-    }
-    Ok(())
-}
-
-/// Rejects a change of a spare. The change would reach the next customer.
-pub(crate) fn check_not_spare(tenant: &Tenant) -> Result<(), Rejection> {
-    if tenant.spec.is_spare() {
-        return Err(in_use(Kind::Tenant, tenant.spec.name.as_str(), "it is a spare, which can only be deleted; set `spares` in its class"));
     }
     Ok(())
 }

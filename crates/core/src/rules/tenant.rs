@@ -2,11 +2,10 @@
 
 use std::cmp::Ordering;
 
+use super::conflict::{Operation, check_free};
 use super::migration::{changes_shape, mounts_lost_volume, update_wait};
-use super::spare::check_not_spare;
 use super::{check_quota_with, find_class, short_volumes};
 use crate::ledger::{Ledger, Refusal};
-use crate::model::migration::{Deletion, Moving};
 use crate::model::spare::SPARE_OWNER;
 use crate::model::{
     Binding, Cluster, ClusterId, FeatureLevel, Kind, Name, Phase, Rejection, ShardId, Tenant, TenantSpec, in_use, invalid, not_found,
@@ -42,22 +41,20 @@ pub(crate) fn find_tenant(state: &State, name: &Name) -> Result<Tenant, Rejectio
 
 /// Whether a new spec may replace a tenant's spec while the tenant stays in its place.
 pub(crate) fn check_update(state: &State, ledger: &Ledger, tenant: &Tenant, spec: &TenantSpec) -> Result<(), Rejection> {
-    check_not_spare(tenant)?;
-    if tenant.spec.owner != spec.owner {
-        return Err(invalid("spec.owner", format!("is {:?} and cannot be changed", tenant.spec.owner.as_str())));
+    // A spare is refused whatever the new spec is.
+    if !tenant.spec.is_spare() {
+        if tenant.spec.owner != spec.owner {
+            return Err(invalid("spec.owner", format!("is {:?} and cannot be changed", tenant.spec.owner.as_str())));
+        }
+        find_class(state, &spec.class, &spec.version)?;
     }
-    find_class(state, &spec.class, &spec.version)?;
     let class = (&spec.class, &spec.version);
     let is_of_backup = state.restore_of(tenant.id).is_some_and(|restore| (&restore.point.class.0, &restore.point.class.1) == class);
-    if class != (&tenant.spec.class, &tenant.spec.version) && !is_of_backup {
-        super::check_not_restoring(state, tenant)?;
-    }
+    let changes_version = class != (&tenant.spec.class, &tenant.spec.version) && !is_of_backup;
+    check_free(state, tenant, if changes_version { Operation::ChangeVersion } else { Operation::Update })?;
     match tenant.phase {
-        Phase::Pending { .. } => Ok(()),
+        Phase::Pending { .. } | Phase::Releasing { .. } | Phase::Retained { .. } | Phase::Purging { .. } => Ok(()),
         Phase::Bound { binding, .. } => check_update_in(state, ledger, tenant, spec, binding),
-        Phase::Releasing { .. } | Phase::Retained { .. } | Phase::Purging { .. } | Phase::Moving(Moving { deletion: Some(_), .. }) => {
-            Err(in_use(Kind::Tenant, spec.name.as_str(), "it has been deleted; undelete it first"))
-        }
         Phase::Moving(_) if !changes_shape(&tenant.spec, spec) => Ok(()),
         Phase::Moving(moving) => match update_wait(state, ledger, tenant, spec) {
             Some(wait) => Err(in_use(Kind::Tenant, spec.name.as_str(), wait.to_string())),
@@ -95,13 +92,9 @@ pub(super) fn check_sizes_in(
 /// Where a tenant is placed when it is undeleted: always in the cluster that has its volumes. Rejected if that cluster has no room. `None`
 /// if the tenant is not deleted, or if it is moving and therefore still has its places.
 pub(crate) fn check_undelete(state: &State, ledger: &Ledger, tenant: &Tenant) -> Result<Option<Binding>, Rejection> {
+    check_free(state, tenant, Operation::Undelete)?;
     match tenant.phase {
-        Phase::Releasing { purge: true, .. }
-        | Phase::Purging { .. }
-        | Phase::Moving(Moving { deletion: Some(Deletion { purge: true, .. }), .. }) => {
-            Err(in_use(Kind::Tenant, tenant.spec.name.as_str(), "its volumes are being purged; it cannot come back"))
-        }
-        Phase::Pending { .. } | Phase::Bound { .. } | Phase::Moving(_) => Ok(None),
+        Phase::Pending { .. } | Phase::Bound { .. } | Phase::Moving(_) | Phase::Purging { .. } => Ok(None),
         Phase::Releasing { binding, .. } => Ok(Some(binding)),
         Phase::Retained { binding, .. } => {
             let owner = &tenant.spec.owner;

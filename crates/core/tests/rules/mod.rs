@@ -4,6 +4,7 @@ mod backing_up;
 mod capacity;
 mod classes;
 mod clusters;
+mod conflicts;
 mod details;
 mod draining;
 mod drained_renting;

@@ -235,6 +235,18 @@ fn an_error_that_both_movers_report_is_one_trouble_of_the_side_that_caused_it() 
 }
 
 #[test]
+fn a_failed_connection_is_a_trouble_of_the_mover_that_reports_it() {
+    let (mut fleet, why) = (at_stage(Stage::PreCopy), "connection to the other side failed: reset by peer");
+    fleet.command(roadstead_core::model::Command::RaiseLevel { level: roadstead_core::model::FeatureLevel::TYPED_CAUSES });
+    let mut found = |why: String| {
+        report_findings(&mut fleet, Side::Source, Findings { trouble: Some((why, Outlook::MayPass)), differences: Vec::new() });
+        Vec::from_iter(troubles(&fleet.state, fleet.tenant("a").id, &moving(&fleet)).into_iter().map(|it| (it.side, it.why)))
+    };
+    assert_eq!(found(why.to_owned()), [(Side::Source, why.to_owned())]);
+    assert_eq!(found(format!("the other side failed: {why}")), [(Side::Target, why.to_owned())]);
+}
+
+#[test]
 fn differences_are_known_before_the_stop_and_enter_the_history_at_the_switch() {
     let mut fleet = at_stage(Stage::PreCopy);
     let (id, texts) = (fleet.tenant("a").id, ["times", "owners"].map(str::to_owned));

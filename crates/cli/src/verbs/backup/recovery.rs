@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 
 use roadstead_api::v1;
 use roadstead_client::Client;
-use roadstead_core::decide::planning::RUNS_ELSEWHERE;
 use roadstead_core::model::Revision;
+use roadstead_core::model::StayCause;
 use roadstead_wire::values::revision;
 
 use super::keys::{KeyFiles, Keys};
@@ -38,7 +38,10 @@ impl Recovery {
     /// Checks that the keys open the backups of all tenants of a plan.
     pub(in crate::verbs) async fn of_failover(client: &Client, plan: &str, files: &KeyFiles) -> Result<Self, Failure> {
         let (keys, plan) = (files.open(client).await?, client.plan(plan).await?);
-        let (lost, staying) = (plan.spec.unwrap_or_default().cluster, plan.staying.into_iter().filter(|it| it.why != RUNS_ELSEWHERE));
+        let (lost, staying) = (
+            plan.spec.unwrap_or_default().cluster,
+            plan.staying.into_iter().filter(|it| StayCause::of(&it.why) != Some(StayCause::RunsElsewhere)),
+        );
         let listed: BTreeSet<_> = plan.moves.into_iter().map(|it| it.tenant).chain(staying.map(|it| it.tenant)).collect();
         let is_restored = |tenant: &v1::Tenant| {
             let (backups, binding) = (status_of(tenant), tenant.status.as_ref().and_then(|it| it.binding.as_ref()));

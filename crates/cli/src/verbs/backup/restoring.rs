@@ -3,7 +3,7 @@
 use roadstead_api::v1;
 use roadstead_api::v1::RestoreStage as Stage;
 use roadstead_client::Client;
-use roadstead_core::model::backup::HAS_LATER_EPOCH;
+use roadstead_core::model::{RestoreFailure, TroubleCause};
 use roadstead_wire::values::revision;
 
 use super::{READ_EVERY, backups_of, status_of};
@@ -27,7 +27,11 @@ pub(super) fn last_at(all: &[v1::Backup], at: jiff::Timestamp) -> Option<v1::Bac
 pub(super) async fn choose(client: &Client, tenant: &v1::Tenant, at: Option<jiff::Timestamp>) -> Result<v1::Backup, Failure> {
     let (name, status) = (&tenant.name, status_of(tenant));
     // A restored service may have forgotten the end of the open restore.
-    let is_overtaken = tenant.status.as_ref().and_then(|it| it.trouble.as_ref()).is_some_and(|it| it.why.contains(HAS_LATER_EPOCH));
+    let is_overtaken = tenant
+        .status
+        .as_ref()
+        .and_then(|it| it.trouble.as_ref())
+        .is_some_and(|it| TroubleCause::of(&it.why) == Some(TroubleCause::LaterEpoch));
     let open = status.restore.filter(is_open).and_then(|open| open.backup);
     let found = match at {
         None if open.is_some() && !is_overtaken => open,
@@ -76,7 +80,7 @@ pub(super) fn is_open(restore: &v1::Restore) -> bool {
 pub(super) fn check(name: &str, restore: &v1::Restore) -> Result<(), Failure> {
     let next = if is_open(restore) {
         "the tenant stays stopped, and its agent tries again: remove the cause, or restore another backup"
-    } else if restore.error.starts_with("the backup of its present data") {
+    } else if matches!(RestoreFailure::of(&restore.error), Some(RestoreFailure::CannotSave | RestoreFailure::NotSaved)) {
         "its data is unchanged: remove the cause and try again; --i-know overwrites that data without a copy"
     } else {
         "its data is unchanged"
@@ -103,7 +107,9 @@ pub(super) async fn follow(client: &Client, name: &str, backup: &v1::Backup, wai
             _ if !status.locked_out.is_empty() && status.origin.is_some() => "waiting for the password of the backup",
             _ if !status.locked_out.is_empty() => "waiting for `roadstead backup unlock`",
             Stage::Check => "checking the backup",
-            Stage::Save if let Some(stop) = trouble.as_ref().filter(|it| it.why.starts_with("it is being stopped: ")) => &stop.why,
+            Stage::Save if let Some(stop) = trouble.as_ref().filter(|it| TroubleCause::of(&it.why) == Some(TroubleCause::Stopping)) => {
+                &stop.why
+            }
             Stage::Save => "stopping the tenant, and saving its present data",
             Stage::Write if let Some(block) = trouble.as_ref().filter(|it| it.kind() == v1::trouble::Kind::Blocked) => &block.why,
             Stage::Write | Stage::Aborted | Stage::Unspecified => "writing the backup",

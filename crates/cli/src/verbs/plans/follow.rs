@@ -272,7 +272,7 @@ impl News {
 
 /// Whether the detail of a waiting move names a cause. Otherwise the move begins within a second.
 fn is_long_wait(detail: &str) -> bool {
-    !detail.is_empty() && detail != roadstead_core::decide::ITS_TURN
+    !detail.is_empty() && !roadstead_core::model::waits_for_turn(detail)
 }
 
 /// The progress bar, and below it the moves in progress.

@@ -1,7 +1,7 @@
 //! A plan as text for people: a summary, the clusters before and after, the moves by route, the tenants that stay, and the next step.
 
 use roadstead_api::v1;
-use roadstead_core::decide::planning::RUNS_ELSEWHERE;
+use roadstead_core::model::StayCause;
 use roadstead_documents::plans::Budget;
 use roadstead_documents::quantity::{Price, Span, duration_from_wire};
 use roadstead_documents::tenant::timestamp_from_wire;
@@ -136,7 +136,8 @@ fn summary(plan: &v1::Plan) -> String {
         lines.push(("Soak time", duration_from_wire(&spec.soak.unwrap_or_default()).to_string()));
     }
     lines.push(("Budget", budget(spec.budget.unwrap_or_default().into())));
-    if spec.kind() == v1::PlanKind::Failover && plan.staying.iter().any(|stays| stays.why != RUNS_ELSEWHERE) {
+    if spec.kind() == v1::PlanKind::Failover && plan.staying.iter().any(|stays| StayCause::of(&stays.why) != Some(StayCause::RunsElsewhere))
+    {
         let flag = if has_backups(plan) { "--restore or --accept-loss" } else { "--accept-loss" };
         let note = format!("moves of the tenants below `Staying` happen only with {flag}; the clusters are shown after the listed moves");
         lines.push(("Note", note));
@@ -221,7 +222,8 @@ fn staying(plan: &v1::Plan, max_rows: usize) -> String {
         listed.iter().take(max_rows).for_each(|stays| table.row(vec![stays.tenant.clone(), rounded(stays.bytes), stays.why.clone()]));
         (count > 0).then(|| section(plan, &format!("{title}: {}", tenants(count)), &table, count - listed.len().min(max_rows)))
     };
-    let (elsewhere, here): (Vec<_>, Vec<_>) = plan.staying.iter().partition(|stays| stays.why == RUNS_ELSEWHERE);
+    let (elsewhere, here): (Vec<_>, Vec<_>) =
+        plan.staying.iter().partition(|stays| StayCause::of(&stays.why) == Some(StayCause::RunsElsewhere));
     let count = (plan.totals.unwrap_or_default().staying as usize).max(plan.staying.len()) - elsewhere.len();
     let title = match kind_of(plan) {
         v1::PlanKind::Failover if has_backups(plan) => "Staying, unless they are restored or their loss is accepted",

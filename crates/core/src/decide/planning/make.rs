@@ -7,7 +7,8 @@ use crate::decide::forecast_drain;
 use crate::model::goals::Budget;
 use crate::model::plan::{Limits, MAX_MOVES, MAX_STAYING, MAX_TEXT_BYTES, Move, Outlook, Plan, Purpose, Staying};
 use crate::model::{
-    ClusterId, FeatureLevel, Kind, Millis, Name, Phase, Rejection, ShardId, Share, Tenant, TenantId, Timestamp, one_line, places,
+    ClusterId, FeatureLevel, Kind, Millis, Name, Phase, RUNS_ELSEWHERE, Rejection, ShardId, Share, Tenant, TenantId, Timestamp, one_line,
+    places,
 };
 use crate::planner::{self, Casualty, Data, Proposal, Reason, Snapshot, StayReason};
 use crate::rules::backup::{keeps_disks_in, replaces_copy};
@@ -24,9 +25,6 @@ use crate::rules::spare::without_spares;
 use crate::sabotage::{self, Fault};
 use crate::schedule::Cause;
 use crate::state::State;
-
-/// Why a failover lists a tenant that does not run in the lost cluster.
-pub const RUNS_ELSEWHERE: &str = "it runs elsewhere; only a copy of its data is there";
 
 const MINUTE: Millis = Millis::from_secs(60);
 

@@ -6,4 +6,4 @@ mod home;
 mod automatic;
 
 pub use automatic::Automatic;
-pub use make::{ClassObstacle, Order, RUNS_ELSEWHERE, Wish, make, make_at, name_for};
+pub use make::{ClassObstacle, Order, Wish, make, make_at, name_for};

@@ -9,8 +9,9 @@ mod extras;
 mod record;
 mod command;
 
+pub use super::sentences::{CANNOT_SAVE, DID_NOT_STOP, FINDS_OWN_VOLUMES, HAS_LATER_EPOCH};
 pub use command::{BackupCommand, BackupIntent, BackupReport, NewTenant, Source};
 pub use extras::{Erasure, Extras, LostPlace, Origin, RolloutWork, Verification};
 pub use point::{Cause, Consistency, Point};
-pub use record::{Backups, CANNOT_SAVE, DID_NOT_STOP, FINDS_OWN_VOLUMES, HAS_LATER_EPOCH, News, Repository, Restore, RestoreStage};
+pub use record::{Backups, News, Repository, Restore, RestoreStage};
 pub use settings::{BackupPolicy, Keep, Store, StoreSpec};

@@ -6,16 +6,6 @@ use super::{Erasure, Extras, Point, Verification};
 use crate::model::secret::{PublicKey, Resealed, Sealed};
 use crate::model::{ClusterId, Name, Revision, Timestamp};
 
-/// The trouble of a tenant that a failover has brought back to a cluster that still has its volumes.
-pub const FINDS_OWN_VOLUMES: &str =
-    "its cluster still has its earlier volumes: `roadstead restore --abort` keeps them, and a later restore saves them first";
-/// The start of the trouble of a tenant whose namespace has a later epoch than a restored service knows.
-pub const HAS_LATER_EPOCH: &str = "its namespace has epoch";
-/// The start of the error with which an agent ends [`RestoreStage::Save`] before it has read anything.
-pub const DID_NOT_STOP: &str = "the tenant did not stop";
-/// The start of the error with which an agent ends [`RestoreStage::Check`] if the backup is intact, but the store accepts no writes.
-pub const CANNOT_SAVE: &str = "the backup of its present data would fail";
-
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Backups {
     #[serde(with = "crate::model::grown::in_shape")]

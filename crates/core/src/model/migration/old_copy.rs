@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::SoakEnd;
 use crate::model::shared_storage::Choice;
-use crate::model::{Binding, ClusterId, Millis, Name, Revision, STILL_FORWARDS, TenantFacts, TenantSpec, Timestamp, TroubleKind};
+use crate::model::{Binding, ClusterId, Millis, Name, Revision, TenantFacts, TenantSpec, Timestamp, TroubleCause, TroubleKind};
 
 /// The stopped volumes of a tenant in a cluster that an earlier migration has left.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -76,7 +76,7 @@ impl OldCopy {
     /// Whether the volumes are gone, and the cluster only forwards the requests that still arrive.
     #[must_use]
     pub fn only_forwards(&self) -> bool {
-        self.is_being_deleted() && self.facts.trouble.as_ref().is_some_and(|trouble| trouble.why == STILL_FORWARDS)
+        self.is_being_deleted() && self.facts.trouble.as_ref().is_some_and(|trouble| trouble.cause() == Some(TroubleCause::StillForwards))
     }
 
     /// Whether the successor got some of the disks themselves, so that both clusters name them.

@@ -2,18 +2,17 @@
 
 use super::check_new_tenant;
 use super::status::{ERASED, LOCKED, is_locked, locked_out, why_paused};
-use crate::model::backup::{BackupCommand, FINDS_OWN_VOLUMES, News, Point, RestoreStage, StoreSpec};
+use crate::model::backup::{BackupCommand, News, Point, RestoreStage, StoreSpec};
 use crate::model::{
-    ClusterId, Epoch, FeatureLevel, Kind, MAX_OLD_COPIES, Name, Phase, Rejection, Revision, Tenant, TenantFacts, TenantId, TenantSpec,
+    ClusterId, Epoch, FeatureLevel, Kind, Name, Phase, Rejection, Revision, Tenant, TenantFacts, TenantId, TenantSpec, TroubleCause,
     VolumeSpec, VolumeUid, expect, in_use, invalid, not_found, place_in,
 };
 use crate::rules::backup_policy::check_residency;
+use crate::rules::conflict::{Operation, check_free, first_conflict};
 use crate::rules::migration::{check_stop, lost_detached, old_volumes};
 use crate::rules::orphans::orphan_named;
 use crate::rules::tenant::check_sizes_in;
-use crate::rules::{
-    check_backups_supported, check_fence, check_not_restoring, check_recovery_supported, find_tenant, reporting_cluster, resolve,
-};
+use crate::rules::{check_backups_supported, check_fence, check_recovery_supported, find_tenant, reporting_cluster, resolve};
 use crate::state::{State, settled_place};
 
 const SILENT: &str = "its cluster is silent; if that cluster is lost, use `roadstead plan failover`";
@@ -54,7 +53,11 @@ pub(crate) fn check_backup(state: &State, command: &BackupCommand) -> Result<(),
             let restore = state.backups_of(id).and_then(|backups| backups.restore.as_ref());
             let problem = match restore.map(|restore| restore.stage) {
                 Some(RestoreStage::Check | RestoreStage::Save | RestoreStage::Aborted) => None,
-                Some(RestoreStage::Write) if state.trouble_of(id).is_some_and(|trouble| trouble.why == FINDS_OWN_VOLUMES) => None,
+                Some(RestoreStage::Write)
+                    if state.trouble_of(id).is_some_and(|trouble| trouble.cause() == Some(TroubleCause::FindsOwnVolumes)) =>
+                {
+                    None
+                }
                 Some(RestoreStage::Write) => {
                     Some("it has no complete data until the backup is written; let that end, or restore another backup")
                 }
@@ -97,7 +100,7 @@ fn check_store(state: &State, spec: &StoreSpec, expected: Option<Revision>) -> R
 
 fn check_erase(state: &State, tenant: &Tenant) -> Result<(), Rejection> {
     check_fence(state)?;
-    check_not_restoring(state, tenant)?;
+    check_free(state, tenant, Operation::Erase)?;
     let cluster = tenant.phase.binding().and_then(|binding| state.cluster_by_id(binding.cluster));
     let problem = match cluster {
         _ if tenant.spec.deletion_protection => Some("deletion protection is on; switch it off first"),
@@ -126,7 +129,7 @@ fn check_restore(state: &State, tenant: &Tenant, point: &Point) -> Result<(), Re
         _ if state.backups_of(tenant.id).is_none_or(|backups| backups.repository.is_none() || backups.erasing().is_some()) => {
             Some("it has no backups")
         }
-        phase if phase.is_deleted() => Some("it has been deleted; undelete it first"),
+        phase if phase.is_deleted() => first_conflict(state, tenant, Operation::Restore),
         Phase::Pending { .. } => None,
         _ if state.level() >= FeatureLevel::RESTORES_AFTER_MOVES => why_unsettled(state, tenant),
         Phase::Bound { binding, .. } if state.cluster_by_id(binding.cluster).is_some_and(|cluster| cluster.silent) => Some(SILENT),
@@ -148,17 +151,17 @@ fn why_unsettled(state: &State, tenant: &Tenant) -> Option<&'static str> {
     if state.cluster_by_id(tenant.phase.binding()?.cluster)?.silent {
         return Some(SILENT);
     }
-    if settled_place(state, tenant).is_none() || state.queued_move(tenant.id).is_some() {
-        return Some("it has a move that has not ended; wait for that, or see `roadstead describe migration` for how to end it");
-    }
+    let is_settled = settled_place(state, tenant).is_some() && state.queued_move(tenant.id).is_none();
     // With a new disk in place of a shared one, a return or a failover would mix old and new data.
-    if state.has_lost_volume(tenant.id) && old_volumes(state, tenant).iter().any(|copy| copy.shares_disks() && copy.is_usable()) {
+    if is_settled
+        && state.has_lost_volume(tenant.id)
+        && old_volumes(state, tenant).iter().any(|copy| copy.shares_disks() && copy.is_usable())
+    {
         return Some(
             "its last cluster still has claims for its shared disks; run `roadstead migration revert`, and then restore with --at",
         );
     }
-    let is_full = matches!(tenant.phase, Phase::Moving(_)) && tenant.old_copies.len() >= MAX_OLD_COPIES;
-    is_full.then_some("it has the maximum of old copies; run `roadstead migration finish` first")
+    first_conflict(state, tenant, Operation::Restore)
 }
 
 /// The tenant's spec with the class version that wrote a backup. Volumes keep their sizes, because they cannot shrink.

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use crate::model::backup::{BackupIntent, Backups, Consistency, Origin, Restore, RestoreStage};
-use crate::model::migration::Stage;
 use crate::model::secret::PublicKey;
-use crate::model::{ClusterId, Desired, Millis, Phase, Revision, Tenant, Timestamp, Trouble, TroubleKind};
+use crate::model::{ClusterId, Desired, Millis, Revision, Tenant, Timestamp, Trouble, TroubleKind};
+use crate::rules::conflict::{Operation, first_conflict};
 use crate::state::{State, clusters_of};
 
 /// A backup is late after two intervals and this time, in which it may wait for its turn.
@@ -39,17 +39,11 @@ fn revision(state: &State, tenant: &Tenant, record: &Backups) -> Revision {
 
 /// Why no backup of a tenant is made at present.
 pub(crate) fn why_paused(state: &State, tenant: &Tenant) -> Option<&'static str> {
-    match tenant.phase {
-        _ if state.backup_policy(&tenant.spec).is_none() => Some("neither it nor its class has `backup`"),
-        _ if state.restore_of(tenant.id).is_some() => Some("it is being restored"),
-        phase if phase.is_deleted() => Some("it has been deleted"),
-        Phase::Pending { .. } => Some("it is in no cluster"),
-        Phase::Moving(moving) if !matches!(moving.stage, Stage::Soak | Stage::Cleanup) => {
-            Some("it moves, and backups go on after the switch")
-        }
-        _ if state.backups_of(tenant.id).is_some_and(|it| it.extras.erasure.is_some()) => Some(ERASED),
-        Phase::Bound { .. } | Phase::Moving(_) | Phase::Releasing { .. } | Phase::Retained { .. } | Phase::Purging { .. } => None,
+    if state.backup_policy(&tenant.spec).is_none() {
+        return Some("neither it nor its class has `backup`");
     }
+    let is_erased = state.backups_of(tenant.id).is_some_and(|it| it.extras.erasure.is_some());
+    first_conflict(state, tenant, Operation::BackUp).or(is_erased.then_some(ERASED))
 }
 
 /// The keys of the clusters that need the password of a tenant's repository: its own, and those of its unfinished clones.

@@ -7,7 +7,7 @@
 
 use super::{Missing, Waits, was_changed_in};
 use crate::model::migration::{Migration, Moving, SoakEnd, Stage, Step};
-use crate::model::{ClusterId, Desired, EventKind, FeatureLevel, Millis, Phase, RISKY_STOP, Tenant, Timestamp, Trouble, TroubleKind};
+use crate::model::{ClusterId, Desired, EventKind, FeatureLevel, Millis, Phase, Tenant, Timestamp, Trouble, TroubleKind};
 use crate::state::State;
 
 /// Long enough for an agent to repeat a refused action a few times.
@@ -56,7 +56,7 @@ fn failing<'a>(state: &'a State, tenant: &Tenant) -> Option<(Moving, &'a Migrati
 
 /// Whether a tenant's pods fail, and none still serves that a stop would end for good.
 fn is_outage(trouble: &Trouble) -> bool {
-    trouble.is_about_serving_pods() && !trouble.why.contains(RISKY_STOP)
+    trouble.is_about_serving_pods() && !trouble.makes_stop_risky()
 }
 
 /// Whether a tenant in its soak time returns unless it becomes ready: it was stopped and should run again, or has failed soon after its move.

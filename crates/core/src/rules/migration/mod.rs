@@ -63,7 +63,7 @@ pub(crate) use last_copy::{may_have_lost_source, mounts_lost_volume};
 pub(crate) use late_start::{has_failed_start, may_return_from_soak, source_awaits_start};
 pub(crate) use lost_cluster::{broken_source, check_room_beside_copies, place_without, surviving_copies};
 pub(crate) use lost_data::{has_data, has_lost_data, lost_detached, needs_old_volumes};
-pub(crate) use movable::{check_departure, check_movable, check_windows, excluded_targets, held_by_trouble, refused};
+pub(crate) use movable::{check_departure, check_movable, check_windows, excluded_targets, refused};
 pub(crate) use old_copy::{
     blocked_targets, fallback, half_written, is_half_written, leaves_forwarder, needed_copy, next_old_copy_step, old_copies_due,
     old_copy_ending, source_as_old_copy, source_waits_for_old_copy,

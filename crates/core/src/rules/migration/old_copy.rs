@@ -90,18 +90,6 @@ pub fn old_volumes(state: &State, tenant: &Tenant) -> Vec<OldCopy> {
     tenant.old_copies.iter().cloned().chain(source_as_old_copy(state, tenant)).collect()
 }
 
-/// Why the source of a settled tenant's migration cannot become an old copy, as a message for people; `None` if it can, or if there is no
-/// migration.
-pub(super) fn why_source_is_needed(state: &State, tenant: &Tenant) -> Option<String> {
-    let Phase::Moving(_) = tenant.phase else { return None };
-    if has_lost_data(state, tenant.id) {
-        return Some("it has lost data since its last move, or is about to; `roadstead describe migration` shows the next step".to_owned());
-    }
-    (tenant.old_copies.len() >= MAX_OLD_COPIES).then(|| {
-        format!("it has the maximum of {MAX_OLD_COPIES} old copies; wait for the end of a soak time, or run `roadstead migration finish`")
-    })
-}
-
 /// The clusters with old volumes into which a settled tenant cannot move, each with the reason as a message for people. In every other
 /// cluster with old volumes, a move updates these volumes.
 pub(crate) fn blocked_targets(state: &State, tenant: &Tenant, way: Way) -> Vec<(ClusterId, &'static str)> {

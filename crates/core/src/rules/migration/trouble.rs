@@ -4,15 +4,13 @@
 
 use super::known_findings;
 use crate::model::migration::{Migration, Moving, Outlook, Side, Stage};
-use crate::model::{Desired, Millis, Phase, Tenant, TenantId, Timestamp, Trouble, TroubleKind};
+use crate::model::{Desired, FeatureLevel, Millis, Phase, Tenant, TenantId, Timestamp, Trouble, TroubleKind, forwarded_error};
 use crate::sabotage::{self, Fault};
 use crate::state::State;
 
 /// How long an operator has to remove a lasting trouble while the tenant runs. Afterwards the migration is aborted, so that other moves get
 /// their turn.
 const TIME_TO_REPAIR: Millis = Millis::from_secs(900);
-/// A mover writes this before an error that the other mover has sent.
-const FORWARDED: &str = "the other side failed: ";
 /// The trouble of movers that report different roots for one round, and no error.
 const DIFFERENT_ROOTS: &str = "the copy differs from the original after a complete round";
 
@@ -87,13 +85,16 @@ fn of_movers(state: &State, id: TenantId, record: &Migration) -> Vec<MoveTrouble
         }
     };
     let both = [Side::Source, Side::Target].into_iter().filter_map(reported);
-    let (forwarded, own): (Vec<_>, Vec<_>) = both.partition(|trouble| trouble.why.contains(FORWARDED));
-    let at_origin = |trouble: MoveTrouble| {
-        let side = if trouble.side == Side::Source { Side::Target } else { Side::Source };
-        MoveTrouble { side, why: trouble.why.replacen(FORWARDED, "", 1), ..trouble }
-    };
+    let (mut own, mut forwarded) = (Vec::new(), Vec::new());
+    for trouble in both {
+        let other = if trouble.side == Side::Source { Side::Target } else { Side::Source };
+        match forwarded_error(&trouble.why, state.level() >= FeatureLevel::TYPED_CAUSES) {
+            Some(why) => forwarded.push(MoveTrouble { side: other, why, ..trouble }),
+            None => own.push(trouble),
+        }
+    }
     let mut found: Vec<MoveTrouble> = Vec::new();
-    for trouble in own.into_iter().chain(forwarded.into_iter().map(at_origin)) {
+    for trouble in own.into_iter().chain(forwarded) {
         match found.iter_mut().find(|known| known.side == trouble.side || known.why == trouble.why) {
             Some(known) if trouble.outlook > known.outlook => *known = trouble,
             Some(_) => {}

@@ -4,10 +4,10 @@
 //! version along, and the new requests must fit into both clusters. If they do not fit into the source in the soak time, the
 //! source becomes an old copy. [`crate::apply`] uses this module, so its results and texts never change.
 
-use super::old_copy::why_source_is_needed;
 use crate::ledger::Ledger;
 use crate::model::migration::Stage;
 use crate::model::{Bytes, ClusterId, FeatureLevel, Name, Phase, Tenant, TenantSpec, places};
+use crate::rules::conflict::{Engagement, engagements};
 use crate::rules::resolve;
 use crate::state::{State, settled_place};
 
@@ -51,7 +51,8 @@ pub fn update_wait(state: &State, ledger: &Ledger, tenant: &Tenant, spec: &Tenan
         Stage::Reserve | Stage::PreCopy | Stage::Activate | Stage::Soak | Stage::Cleanup | Stage::RollBack => {}
     }
     let full = cluster_without_room(ledger, tenant, spec)?;
-    if settled_place(state, tenant).is_some() && why_source_is_needed(state, tenant).is_none() {
+    let keeps_source = |engagement| matches!(engagement, Engagement::NeedsSource | Engagement::FullOfCopies);
+    if settled_place(state, tenant).is_some() && !engagements(state, tenant).any(keeps_source) {
         return None;
     }
     Some(UpdateWait::Room(state.cluster_by_id(full)?.spec.name.clone()))

@@ -5,21 +5,16 @@ use std::collections::BTreeSet;
 use crate::ledger::Ledger;
 use crate::model::plan::{Halt, Plan};
 use crate::model::{
-    AffinityTarget, Cluster, ClusterId, EventKind, FeatureLevel, Name, Phase, Revision, Tenant, TenantId, TenantSpec, places,
+    AffinityTarget, Cluster, ClusterId, EventKind, FeatureLevel, Name, Phase, Revision, StayCause, Tenant, TenantId, TenantSpec,
+    announces_copy, copy_sentence, places,
 };
 use crate::rules::group::may_have_companions;
 use crate::rules::migration::{has_data, is_half_written, surviving_copies};
 use crate::state::State;
 
-/// How a failover lists a tenant that has a copy elsewhere. The name of that cluster follows. Stored plans contain this text.
-const STARTS_WITH_COPY: &str = "its latest writes are only there; if their loss is accepted, it starts in ";
-
-/// How a failover lists a tenant that starts with its copy in the cluster `other`. The text for an intact copy is a prefix of the text for
-/// a damaged one.
+/// How a failover lists a tenant that starts with its copy in the cluster `other`.
 pub(crate) fn starts_with_copy(state: &State, tenant: &Tenant, other: ClusterId) -> String {
-    let name = state.cluster_name(other);
-    let damage = if is_half_written(state, tenant, other) { " that a move may have half overwritten" } else { "" };
-    format!("{STARTS_WITH_COPY}{name} with an older copy{damage}")
+    copy_sentence(state.cluster_name(other), is_half_written(state, tenant, other))
 }
 
 /// Whether no agent contradicts the claim that a cluster is stopped.
@@ -64,9 +59,11 @@ fn tenant_without_copy(state: &State, plan: &Plan) -> Option<Name> {
     let lost = plan.subject().filter(|_| state.level() >= FeatureLevel::OLD_COPIES)?.id;
     let (copies, _) = surviving_copies(state, lost);
     let needs_copy = |tenant: &Tenant| !tenant.phase.is_deleted() && tenant.is_served_by(lost);
-    plan.staying.iter().filter(|staying| staying.why.starts_with(STARTS_WITH_COPY)).find_map(|staying| {
+    plan.staying.iter().filter(|staying| StayCause::of(&staying.why) == Some(StayCause::StartsWithCopy)).find_map(|staying| {
         let tenant = state.tenant_by_id(staying.id).filter(needs_copy)?;
-        let is_as_listed = copies.get(&tenant.id).is_some_and(|other| staying.why.starts_with(&starts_with_copy(state, &tenant, *other)));
+        let is_announced =
+            |other: &ClusterId| announces_copy(&staying.why, state.cluster_name(*other), is_half_written(state, &tenant, *other));
+        let is_as_listed = copies.get(&tenant.id).is_some_and(is_announced);
         (!is_as_listed).then_some(tenant.spec.name)
     })
 }
