@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use roadstead_core::model::rollout::{MemberStatus, RolloutCommand};
-use roadstead_core::model::{Command, Phase, Tenant, TenantId};
+use roadstead_core::model::{ClusterId, Command, FeatureLevel, Phase, Tenant, TenantId};
 use roadstead_core::state::State;
 
 use crate::focus::FocusStats;
@@ -24,8 +24,16 @@ impl SleepChecks {
         if let Some(used) = step.after.spares().find(|spare| self.taken.contains(&spare.id)) {
             return Err(format!("{} is a spare although a caller has taken it", used.spec.name));
         }
+        if matches!(step.envelope.command, Command::PutPool { .. }) {
+            step.after.clusters().try_for_each(|cluster| check_room(step, cluster.id))?;
+        }
         for (before, after) in step.changed_tenants() {
             let Some(before) = before else { continue };
+            if let (Command::UpdateTenant { .. } | Command::UndeleteTenant { .. } | Command::Rollout(_), Phase::Bound { binding, .. }) =
+                (&step.envelope.command, after.phase)
+            {
+                check_room(step, binding.cluster)?;
+            }
             if before.spec.is_spare() && !after.spec.is_spare() {
                 stats.taken_spares += 1;
                 if !self.taken.insert(after.id) || !matches!(before.phase, Phase::Bound { running: true, .. }) {
@@ -38,6 +46,15 @@ impl SleepChecks {
         }
         Ok(())
     }
+}
+
+/// Checks that a change of a share takes no room that a cluster lacks.
+fn check_room(step: &Step<'_>, cluster: ClusterId) -> Result<(), String> {
+    let excess = |state: &State| state.ledger().used(cluster).saturating_sub(state.ledger().limit(cluster));
+    if step.before.level() >= FeatureLevel::ADMITTED_SHARES && excess(&step.after).exceeds(excess(&step.before)) {
+        return Err(format!("a change has taken cluster {} over its limits by {:?}", cluster.0, excess(&step.after)));
+    }
+    Ok(())
 }
 
 fn check_sleeper(step: &Step<'_>, before: &Tenant, after: &Tenant, stats: &mut FocusStats) -> Result<(), &'static str> {

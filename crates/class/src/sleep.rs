@@ -48,6 +48,9 @@ struct SleepDoc {
     after: Option<Value>,
     ignore: Option<Value>,
     page: bool,
+    /// Roll-outs read this field: see [`roadstead_core::model::sleep::ClassSleep`].
+    #[serde(rename = "skipVersions")]
+    _skips_versions: bool,
 }
 
 pub(crate) fn parse(field: &str, value: Value, findings: &mut Findings) -> SleepSettings {

@@ -160,10 +160,12 @@ impl Gate {
         self.lock().sleep.is_some()
     }
 
-    /// Whether a request or connection that counts is open, or has ended since the last call.
+    /// Whether a request or connection that counts is open, or has ended since the last call. While the tenant falls asleep, an ignored
+    /// request in flight counts too, because the stop would cut it. An endless stream does not: the tenant would never sleep.
     #[must_use]
     pub fn take_use(&self) -> bool {
-        self.0.uses.take()
+        let is_asleep = self.lock().sleep.as_ref().is_some_and(|sleep| sleep.is_asleep);
+        self.0.uses.take() || is_asleep && self.requests_of_age(Duration::ZERO) > 0
     }
 
     pub(crate) fn begin_use(&self) -> Use {

@@ -79,23 +79,23 @@ pub(crate) async fn proxy(gate: Gate, mut request: Request<Incoming>, mut deadli
         answer.headers_mut().extend((hops == 0).then(|| (HeaderName::from_static(PROBED), HeaderValue::from_static("1"))));
         return answer;
     }
-    let visit = gate.visit(&request);
     // Without rules, every request counts: a new gate may learn only later that its tenant sleeps.
-    let open = (!matches!(visit, Some((Visit::Ignored(_), _)))).then(|| gate.begin_use());
-    match visit {
-        Some((Visit::Ignored(status), true)) => return not_cached(refuse(request, (status, ASLEEP)).await),
-        Some((Visit::WantsPage, true)) => {
-            let mut page = not_cached(refuse(request, WAITING_PAGE).await);
-            page.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/html; charset=utf-8"));
-            return page;
-        }
-        Some((Visit::Counts, _) | (_, false)) | None => {}
-    }
+    let open = (!matches!(gate.visit(&request), Some((Visit::Ignored(_), _)))).then(|| gate.begin_use());
     let (version, is_get) = (request.version().max(Version::HTTP_11), request.method() == Method::GET);
     *request.version_mut() = version;
     remove_hop_headers(request.headers_mut());
     let upgrade = request.headers().contains_key(UPGRADE).then(|| hyper::upgrade::on(&mut request));
     let (mut response, lease, flight) = loop {
+        // Checked for each attempt: a gate may learn only from a refused connection that its tenant has not finished waking.
+        match gate.visit(&request) {
+            Some((Visit::Ignored(status), true)) => return not_cached(refuse(request, (status, ASLEEP)).await),
+            Some((Visit::WantsPage, true)) => {
+                let mut page = not_cached(refuse(request, WAITING_PAGE).await);
+                page.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/html; charset=utf-8"));
+                return page;
+            }
+            Some((Visit::Counts, _) | (_, false)) | None => {}
+        }
         let bytes = || memory_of(&request);
         let (upstream, flight) = match gate.admit(hops > 0, bytes, &mut deadline).await {
             Ok(admission) => admission,

@@ -2,7 +2,8 @@
 
 use roadstead_core::model::join::Digest;
 use roadstead_core::model::migration::{CopyReport, MoverState, MoverSupport, ObservedMover, Round, Stage};
-use roadstead_core::model::{Ask, Capacity, Cluster, Millis, ObservedPhase, ObservedTenant, Phase, Report, Role, Tenant, places};
+use roadstead_core::model::sleep::{Activity, FULL_SHARE, SeenSleep, SleepCommand};
+use roadstead_core::model::{Ask, Capacity, Cluster, Millis, ObservedPhase, ObservedTenant, Phase, Report, Revision, Role, Tenant, places};
 use roadstead_core::state::State;
 
 /// The time of each stage of a move but the copy. Three stages make up the stop.
@@ -54,7 +55,22 @@ pub(crate) fn report_tenant(state: &State, tenant: &Tenant) -> Vec<Ask> {
         }
         asks.push(report(cluster, None, vec![ObservedTenant { id, epoch, phase }]));
     }
+    asks.extend(report_sleep(state, tenant));
     asks
+}
+
+/// A trace has no requests, so a tenant that may sleep is asleep wherever that saves room. It is awake while it moves: otherwise no tenant
+/// would prove the target, and a rented source would never be released.
+fn report_sleep(state: &State, tenant: &Tenant) -> Option<Ask> {
+    let binding = tenant.phase.binding().filter(|_| state.allows_sleep(&tenant.spec) == Some(true))?;
+    let activity = match tenant.phase {
+        _ if state.sleep_share(binding.cluster) == FULL_SHARE => Activity::CannotSleep,
+        Phase::Moving(_) => Activity::Awake,
+        _ => Activity::Asleep,
+    };
+    let cluster = state.cluster_by_id(binding.cluster)?.spec.name.clone();
+    let tenants = vec![SeenSleep { id: tenant.id, epoch: binding.epoch, activity, answered: Revision::default() }];
+    Some(Ask::Sleep(SleepCommand::Report { uid: cluster.to_string(), cluster, tenants }))
 }
 
 fn mover(stage: Stage, number: u32) -> MoverState {

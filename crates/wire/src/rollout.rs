@@ -9,10 +9,10 @@ use roadstead_core::model::limits::MAX_LABEL_LEN;
 use roadstead_core::model::rollout::{
     BasisPoints, Cohort, FailureLimit, MAX_COHORTS, MemberStatus, Rollout, RolloutControl, RolloutOptions, RolloutState, Skip,
 };
-use roadstead_core::model::{Millis, TenantId, Timestamp};
+use roadstead_core::model::{Millis, Tenant, TenantId, Timestamp};
 use roadstead_core::rules::rollout::{
-    Counts, Delay, Evidence, MAX_LISTED, Progress, awaited_backup, delay, evidence, is_stopped_by_move, left_by_restore, left_by_undo,
-    move_wait,
+    Counts, Delay, Evidence, MAX_LISTED, Progress, awaited_backup, awaited_start, delay, evidence, is_stopped_by_move, left_by_restore,
+    left_by_undo, move_wait,
 };
 use roadstead_core::state::State;
 
@@ -222,6 +222,7 @@ fn why(state: &State, rollout: &Rollout, progress: &Progress, now: Timestamp) ->
             let work = if rollout.is_undo { "restore" } else { "backup" };
             first_delay(state, rollout)
                 .or_else(|| Some(format!("waits for the {work} of tenant {}", awaited_backup(state, rollout)?.spec.name)))
+                .or_else(|| awaited_start(state, rollout, now).as_ref().map(first_start))
                 .or_else(awaited)
                 .or_else(silent)
                 .or_else(|| has_soaked.then(|| "the soak time is over; waits for further reports of the tenants' agents".to_owned()))
@@ -255,6 +256,12 @@ fn waits_since(state: &State, rollout: &Rollout) -> Timestamp {
         }
     }
     changed.unwrap_or(progressed)
+}
+
+/// The wait for a sleeper that must not skip its present version.
+fn first_start(tenant: &Tenant) -> String {
+    let (name, version) = (&tenant.spec.name, &tenant.spec.version);
+    format!("waits until tenant {name} has started with version {version}; sleepers are woken as far as their clusters have room")
 }
 
 /// The wait for the tenant that can show that the version works.

@@ -23,6 +23,7 @@ mod evidence;
 mod orders;
 mod waits;
 mod outages;
+mod dry_runs;
 
 /// The feature level from which the promises hold.
 const FIRST_LEVEL: FeatureLevel = FeatureLevel(12);
@@ -41,6 +42,8 @@ pub const ORDERS: &str = "an operator's order outranks automatic work";
 pub const WAITS: &str = "whatever waits says for what";
 /// See [`DONE`].
 pub const OUTAGES: &str = "a stopped tenant is an emergency";
+/// See [`DONE`].
+pub const SUMMARIES: &str = "a summary vouches only for what it has seen";
 
 /// The data that the checks keep during a run.
 #[derive(Debug, Default)]
@@ -78,6 +81,7 @@ impl PromiseChecks {
             self.evidence.check(&step, now).map_err(broken(EVIDENCE))?;
             self.orders.check(&step).map_err(broken(ORDERS))?;
             self.outages.check(&step).map_err(broken(OUTAGES))?;
+            dry_runs::check(&step).map_err(broken(SUMMARIES))?;
         }
         Ok(())
     }

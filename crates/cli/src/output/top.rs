@@ -11,9 +11,21 @@ use super::{Table, status};
 /// Width of a bar in characters.
 const BAR_WIDTH: usize = 20;
 
+/// What counts against a cluster's limits: its sleepers count with the pool's share.
+fn counted(status: &v1::ClusterStatus) -> v1::Resources {
+    let (used, saved) = (status.used.unwrap_or_default(), status.sleep.and_then(|sleep| sleep.saved).unwrap_or_default());
+    v1::Resources {
+        cpu_millicores: used.cpu_millicores.saturating_sub(saved.cpu_millicores),
+        memory_bytes: used.memory_bytes.saturating_sub(saved.memory_bytes),
+        pods: used.pods.saturating_sub(saved.pods),
+        storage_bytes: used.storage_bytes,
+        attachments: used.attachments.saturating_sub(saved.attachments),
+    }
+}
+
 /// The part of a cluster's capacity that tenants can use: used by tenants, or free. Resources that other workloads use do not count.
 fn for_tenants(status: &v1::ClusterStatus) -> v1::Resources {
-    let mut sum = status.used.unwrap_or_default();
+    let mut sum = counted(status);
     add(&mut sum, status.free.unwrap_or_default());
     sum
 }
@@ -47,7 +59,7 @@ pub fn clusters(clusters: &[v1::Cluster], colour: bool) -> String {
     ]);
     for cluster in clusters {
         let (spec, status) = (cluster.spec.clone().unwrap_or_default(), cluster.status.clone().unwrap_or_default());
-        let (used, all) = (status.used.unwrap_or_default(), for_tenants(&status));
+        let (used, all) = (counted(&status), for_tenants(&status));
         let cells = [
             cluster.name.clone(),
             spec.pool,
@@ -88,7 +100,7 @@ pub fn pools(clusters: &[v1::Cluster], colour: bool) -> String {
         sum.clusters += 1;
         sum.tenants += u64::from(status.tenants);
         sum.tenant_cap += u64::from(spec.tenant_cap);
-        add(&mut sum.used, status.used.unwrap_or_default());
+        add(&mut sum.used, counted(&status));
         add(&mut sum.all, for_tenants(&status));
     }
     let mut table = Table::new(&["POOL", "CLUSTERS", "TENANTS", "", "CPU", "MEMORY", "STORAGE", "CPU USED", "MEMORY USED"]);

@@ -4,8 +4,9 @@
 use super::applier::Applier;
 use crate::model::migration::{AbortCause, FailedStarts, Migration, Moving, Side, SoakEnd, Stage};
 use crate::model::plan::Run;
-use crate::model::{ClusterId, Desired, FeatureLevel, Name, Phase, Tenant};
+use crate::model::{ClusterId, Desired, EventKind, FeatureLevel, Name, Phase, Tenant, TenantEvent};
 use crate::rules::migration::{failed_targets, has_failed_start, last_failed_start, migration_of, was_changed_in};
+use crate::rules::rollout::has_trouble;
 
 impl Applier<'_> {
     /// Call this after the tenant's trouble has changed.
@@ -43,6 +44,9 @@ impl Applier<'_> {
             records.insert(key, failed);
             self.end_moves_to_failed_target(left, class);
         }
+        if tenant.spec.desired == Desired::Running {
+            self.prove_target(tenant);
+        }
     }
 
     /// Call this when a tenant begins to return by itself from `target`. The stopped tenants of its class there have not tried that cluster,
@@ -67,10 +71,44 @@ impl Applier<'_> {
                 Phase::Moving(moving) => moving.is_running(),
                 phase => matches!(phase, Phase::Bound { running: true, .. }),
             };
-            other.spec.class == *class && is_running && !state.is_asleep(other.id) && other.is_served_by(target)
+            other.spec.class == *class
+                && is_running
+                && (!state.is_asleep(other.id) || self.has_run_in_its_cluster(&other))
+                && other.is_served_by(target)
         };
         let is_untried = || is_automatic && !state.tenants_of_cluster(target).any(runs_there);
         !state.is_awake(tenant) && (last_failed_start(state, &(target, class.clone())).is_some() || is_untried())
+    }
+
+    /// Whether a sleeper has fallen asleep since it came to its cluster. Only a tenant that was ready falls asleep.
+    fn has_run_in_its_cluster(&self, sleeper: &Tenant) -> bool {
+        let (state, id) = (&*self.state, sleeper.id);
+        let fell_asleep = state.sleep_of(id).and_then(|sleep| sleep.events.iter().find(|event| event.kind == EventKind::FellAsleep));
+        let is_before = |revision| {
+            let has_switched_since = |event: &TenantEvent| event.revision > revision && matches!(event.kind, EventKind::Switched { .. });
+            state.events_of(id).0.iter().any(has_switched_since) || sleeper.phase.binding().is_none_or(|binding| binding.epoch > revision)
+        };
+        state.level() >= FeatureLevel::ADMITTED_SHARES && fell_asleep.is_some_and(|event| !is_before(event.revision))
+    }
+
+    /// Call this when a tenant has been ready in its cluster. The sleepers of its class that have moved there need not start for their old
+    /// volumes to go. A sleeper's own start cannot have failed, because it would not have fallen asleep.
+    pub(super) fn prove_target(&mut self, tenant: &Tenant) {
+        let (state, class) = (&*self.state, &tenant.spec.class);
+        let Some(cluster) = tenant.phase.binding().map(|binding| binding.cluster) else { return };
+        let has_failed = has_trouble(state, tenant.id) || last_failed_start(state, &(cluster, class.clone())).is_some();
+        if has_failed || state.level() < FeatureLevel::ADMITTED_SHARES {
+            return;
+        }
+        let untried = state.migrations().filter(|(id, record)| record.soak_end == SoakEnd::AfterStart && state.is_asleep(*id));
+        let proved = untried.filter_map(|(id, record)| {
+            let sleeper = state.tenant_by_id(id).filter(|sleeper| sleeper.spec.class == *class && sleeper.is_served_by(cluster))?;
+            Some((sleeper, Migration { soak_end: SoakEnd::OnTime, ..record.clone() }))
+        });
+        for (sleeper, record) in proved.collect::<Vec<_>>() {
+            self.keep_migration(sleeper.id, record);
+            self.announce_tenant(sleeper);
+        }
     }
 
     /// The record of a migration to a target that is in doubt. It is unchanged unless the tenant is hibernated or sleeps.
@@ -105,6 +143,7 @@ impl Applier<'_> {
             Phase::Moving(moving) if moving.is_running() => {
                 if let Some(record) = self.state.migration_of(tenant.id).filter(|record| record.soak_end == SoakEnd::AfterStart) {
                     self.keep_migration(tenant.id, Migration { soak_end: SoakEnd::OnTime, ..record.clone() });
+                    self.prove_target(tenant);
                 }
             }
             _ => return,

@@ -92,6 +92,9 @@ impl Applier<'_> {
         match (tenant.phase, seen.phase) {
             (Phase::Bound { running: was_running, .. }, observed) => {
                 let running = observed == ObservedPhase::Running;
+                if running && !was_running && self.state.is_awake(&tenant) {
+                    self.prove_target(&tenant);
+                }
                 if running != was_running {
                     self.keep_tenant(Tenant { phase: Phase::Bound { binding, running }, ..tenant }, running.then_some(EventKind::Running));
                 }

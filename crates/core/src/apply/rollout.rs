@@ -5,11 +5,11 @@ use crate::model::rollout::{
     IdleReport, Member, MemberStatus, ReadyReport, Relapse, Rollout, RolloutCommand, RolloutControl, RolloutRetry, RolloutState,
 };
 use crate::model::sleep::Order;
-use crate::model::{ClusterId, Desired, Done, FeatureLevel, Name, Tenant, Trouble, TroubleKind};
+use crate::model::{ClusterId, Desired, Done, FeatureLevel, Name, Tenant, TenantId, Trouble, TroubleKind};
 use crate::rules::reporting_cluster;
 use crate::rules::rollout::{
-    Evidence, Progress, check_rollout_control, evidence, is_stopped_by_move, is_troubled, member_becoming_idle, member_becoming_ready,
-    proves_version, reports_readiness, silent_cluster, soaking_members,
+    Evidence, Progress, check_rollout_control, evidence, is_stopped_by_move, is_troubled, keeps_awake, member_becoming_idle,
+    member_becoming_ready, proves_version, reports_readiness, silent_cluster, soaking_members,
 };
 use crate::state::State;
 
@@ -77,9 +77,29 @@ impl Applier<'_> {
             }
             if let Some((class, member)) = member_becoming_ready(self.state, cluster.id, seen) {
                 self.state.put_member(&class, seen.id, Member { status: MemberStatus::Ready { since: self.time() }, ..member });
+                self.keep_awake(&class, seen.id);
             }
         }
         Ok(self.done())
+    }
+
+    /// Keeps a ready member awake for its soak time, unless an operator wants it to sleep.
+    fn keep_awake(&mut self, class: &Name, id: TenantId) {
+        let is_free = self.state.sleep_of(id).is_some_and(|sleep| !matches!(sleep.order, Some((_, Order::Sleep))));
+        if let Some(by) = self.state.rollout_of(class.as_str()).filter(|it| is_free && keeps_awake(self.state, it)).map(|it| it.id) {
+            self.set_order(id, Some((by, Order::Wake)));
+        }
+    }
+
+    /// Ends the orders of [`Self::keep_awake`].
+    pub(super) fn let_members_sleep(&mut self, rollout: &Rollout) {
+        let state = &*self.state;
+        let is_kept = |id: &TenantId| state.sleep_of(*id).is_some_and(|sleep| sleep.order == Some((rollout.id, Order::Wake)));
+        let changed = state.members_of(&rollout.class).filter(|(_, member)| member.status != MemberStatus::Waiting);
+        let kept: Vec<TenantId> = changed.map(|(id, _)| id).filter(is_kept).collect();
+        if state.level() >= FeatureLevel::ADMITTED_SHARES {
+            kept.into_iter().for_each(|id| self.set_order(id, None));
+        }
     }
 
     fn report_idle(&mut self, report: &ReadyReport) -> CommandResult {
@@ -238,7 +258,9 @@ impl Applier<'_> {
         self.keep_rollout(Rollout { state, state_since: self.time(), ..rollout });
     }
 
+    /// Stores a roll-out whose cohort or state has changed.
     pub(super) fn keep_rollout(&mut self, rollout: Rollout) {
+        self.let_members_sleep(&rollout);
         self.state.records.rollouts.insert(rollout.class.clone(), rollout);
     }
 }

@@ -114,6 +114,7 @@ impl Applier<'_> {
             self.keep_rollout(Rollout { cohort: rollout.cohort + 1, state_since, ..rollout.clone() });
         } else if *step == RolloutStep::ReleaseSleepers && is_settled && progress.all.ready > 0 {
             self.state.records.released_sleepers.insert(rollout.class.clone(), ReleasedSleepers::V1);
+            self.let_members_sleep(rollout);
         } else if *step == RolloutStep::Finish && is_settled && progress.all.waiting == 0 {
             self.set_rollout_state(rollout.clone(), RolloutState::Done);
         }

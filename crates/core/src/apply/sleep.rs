@@ -3,9 +3,9 @@
 use super::applier::{Applier, CommandResult};
 use crate::model::migration::SoakEnd;
 use crate::model::sleep::{Activity, Order, Peaks, SeenSleep, Sleep, SleepCommand};
-use crate::model::{Done, EventKind, Name, Tenant, TenantEvent, TenantId, places};
+use crate::model::{Done, EventKind, Name, Revision, Tenant, TenantEvent, TenantId, places};
 use crate::rules::reporting_cluster;
-use crate::rules::sleep::{check_order, check_report, tenant_with_news};
+use crate::rules::sleep::{check_order, check_report, is_answered, tenant_with_news};
 
 impl Applier<'_> {
     pub(super) fn sleep(&mut self, command: &SleepCommand) -> CommandResult {
@@ -31,8 +31,12 @@ impl Applier<'_> {
 
     /// Does nothing unless the tenant may sleep.
     pub(super) fn give_order(&mut self, id: TenantId, order: Order) {
+        self.set_order(id, Some((self.revision(), order)));
+    }
+
+    pub(super) fn set_order(&mut self, id: TenantId, order: Option<(Revision, Order)>) {
         if let Some((tenant, known)) = self.state.sleep_of(id).and_then(|known| Some((self.state.tenant_by_id(id)?, known.clone()))) {
-            self.keep_sleep(tenant, Some(Sleep { order: Some((self.revision(), order)), ..known }));
+            self.keep_sleep(tenant, Some(Sleep { order, ..known }));
         }
     }
 
@@ -40,12 +44,16 @@ impl Applier<'_> {
         // Only a tenant that was ready falls asleep, so its old volumes need not wait for a start any longer.
         let of_migration = self.state.migration_of(tenant.id).map(|record| record.soak_end);
         let awaits_start = tenant.old_copies.iter().map(|copy| copy.soak_end).chain(of_migration).any(|end| end == SoakEnd::AfterStart);
-        if awaits_start && seen.activity == Activity::Asleep && self.state.sleep_of(tenant.id).is_some_and(|known| !known.is_asleep) {
+        let falls_asleep = seen.activity == Activity::Asleep && self.state.sleep_of(tenant.id).is_some_and(|known| !known.is_asleep);
+        if awaits_start && falls_asleep {
             self.keep_tenant(tenant.clone(), []);
             tenant = self.state.tenant_by_id(tenant.id).unwrap_or(tenant);
         }
+        if falls_asleep {
+            self.prove_target(&tenant);
+        }
         let mut record = self.state.sleep_of(tenant.id).cloned().unwrap_or(Sleep { since: self.time(), ..Sleep::default() });
-        record.order = record.order.filter(|(given, _)| *given > seen.answered);
+        record.order = record.order.filter(|_| !is_answered(self.state, seen));
         if record.is_asleep != (seen.activity == Activity::Asleep) {
             (record.is_asleep, record.since) = (!record.is_asleep, self.time());
             let kind = if record.is_asleep { EventKind::FellAsleep } else { EventKind::Woke };

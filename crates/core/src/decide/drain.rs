@@ -183,7 +183,7 @@ pub fn forecast_drain(
                         forecast.targets.push((member.id, route.target));
                         forecast.movable += 1;
                     }
-                    working.reserve_group(members);
+                    working.reserve_group(state, members);
                 }
                 Err(why) => {
                     let failed = avoided_targets(state, &tenant.spec.class).find(|(failed, _)| *failed != cluster);

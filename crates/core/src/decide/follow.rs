@@ -76,11 +76,9 @@ impl WorkingCopy {
         }
     }
 
-    fn follow_credit(&mut self, state: &State, cluster: ClusterId) {
+    pub(super) fn follow_credit(&mut self, state: &State, cluster: ClusterId) {
         let (known, credit) = (self.ledger.credit(cluster), state.sleep_credit(cluster));
-        if credit != known {
-            self.ledger.set_credit(cluster, credit);
-        }
+        state.copy_sleepers(&mut self.ledger, cluster);
         if credit.exceeds(known) {
             self.waiting.room_freed(cluster);
         }

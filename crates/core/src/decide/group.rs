@@ -13,7 +13,8 @@ use super::{Decision, WorkingCopy};
 use crate::model::group::{GroupCommand, GroupMove, GroupRequest};
 use crate::model::migration::MoveOptions;
 use crate::model::shared_storage::Way;
-use crate::model::{ClusterId, Command, MoveRequest, Name, Placement, Rejection, Tenant, TenantId, Timestamp};
+use crate::model::sleep::Tally;
+use crate::model::{ClusterId, Command, MoveRequest, Name, Placement, Rejection, Share, Tenant, TenantId, Timestamp, place_in};
 use crate::rules::group::{Trial, as_one_tenant, groups_of, may_have_companions, other_names, possible_members};
 use crate::rules::maintenance::Schedule;
 use crate::rules::migration::{check_stop, refused};
@@ -60,7 +61,7 @@ impl WorkingCopy {
         }
         let is_due = !self.moves.has_queue() && self.moves.counts(state, MovedBy::Operator, now).check_all(&routes(&members)).is_ok();
         let command = if has_room && is_due && are_windows_open(state, &members, &options, now) {
-            GroupMove::Begin { places: self.reserve_group(members), options: Box::new(options), way }
+            GroupMove::Begin { places: self.reserve_group(state, members), options: Box::new(options), way }
         } else {
             self.check_queue_room(&tenant, members.len())?;
             GroupMove::Queue { members: members.iter().map(|(member, _)| member.id).collect(), to: target, options: Box::new(options), way }
@@ -205,13 +206,17 @@ impl WorkingCopy {
             return self.moves.try_again_soon(tenant.id, pass.now);
         }
         routes.into_iter().for_each(|route| pass.counts.add(route));
-        let command = GroupMove::Begin { places: self.reserve_group(members), options: Box::new(options), way: None };
+        let command = GroupMove::Begin { places: self.reserve_group(pass.state, members), options: Box::new(options), way: None };
         pass.commands.push(Command::Group(GroupCommand::V1(command)));
     }
 
     /// Reserves the places of all members until the command that begins their moves is applied.
-    pub(super) fn reserve_group(&mut self, members: Members) -> Vec<(TenantId, Placement)> {
+    pub(super) fn reserve_group(&mut self, state: &State, members: Members) -> Vec<(TenantId, Placement)> {
         let reserve = |(member, (placement, route)): (Tenant, Target)| {
+            // A sleeper leaves room for the next sleeper, as it will when the command is applied.
+            if place_in(&member, placement.cluster).is_none_or(|place| place.share != Share::Full) {
+                state.shift_share(&mut self.ledger, &member, placement.cluster, Tally::plus);
+            }
             self.reserve_target(&member, &placement, route);
             (member.id, placement)
         };

@@ -170,6 +170,9 @@ impl WorkingCopy {
 
     /// Ends the reservation of a move whose first command was applied or rejected.
     fn release_target(&mut self, state: &State, id: TenantId) {
+        if let Some(target) = self.holds.get(&id).and_then(VecDeque::front).map(|hold| hold.reserved.cluster) {
+            self.follow_credit(state, target);
+        }
         self.release_hold(id);
         self.moves.follow(state, id, state.tenant_by_id(id).as_ref());
     }

@@ -69,7 +69,7 @@ impl WorkingCopy {
                         pass.counts.add(*route);
                         progress.count(&member.spec.owner, route.source);
                     }
-                    let (name, places) = (plan.name.clone(), self.reserve_group(members));
+                    let (name, places) = (plan.name.clone(), self.reserve_group(pass.state, members));
                     pass.commands.push(match <[_; 1]>::try_from(places) {
                         Ok([(id, placement)]) => Command::Plan(PlanCommand::BeginMove { name, index, id, placement }),
                         Err(places) => Command::Group(GroupCommand::V1(GroupMove::BeginPlanned { plan: name, places })),

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::model::sleep::Tally;
 use crate::model::{ClusterId, Name, ShardId, Share, TenantId};
 use crate::planner::{self, Move};
 use crate::state::State;
@@ -42,8 +43,10 @@ pub fn plan_rebalance(state: &State) -> Vec<PlannedMove> {
         let (remaining, high_water) = sources.get_mut(&source)?;
         let (tenants, target_share_ppm) = (*remaining, ledger.dominant_share_ppm(target));
         *remaining -= 1;
+        let moved = state.tenant_by_id(id)?;
         // The share does not depend on the shard.
-        ledger.add(&state.tenant_by_id(id)?.spec, Share::Full, target, ShardId(0));
+        ledger.add(&moved.spec, Share::Full, target, ShardId(0));
+        state.shift_share(&mut ledger, &moved, target, Tally::plus);
         Some(PlannedMove { id, tenant, source, tenants, high_water: *high_water, target, target_share_ppm, bytes, price_micros })
     };
     proposal.moves.into_iter().filter_map(describe).collect()

@@ -12,8 +12,8 @@ use super::{WorkingCopy, admission};
 use crate::ledger::{Ledger, Refusal, Residents};
 use crate::model::spare::{Spare, Stock, spare_owner};
 use crate::model::{
-    ClusterId, Command, Desired, Millis, Name, PreferenceTerm, Requests, ShardId, SpareCommand, TaintEffect, Tenant, TenantId, TenantSpec,
-    Timestamp, TroubleKind,
+    ClusterId, Command, Desired, Millis, Name, Phase, PreferenceTerm, Requests, ShardId, SpareCommand, TaintEffect, Tenant, TenantId,
+    TenantSpec, Timestamp, TroubleKind,
 };
 use crate::rules::resolve;
 use crate::rules::rollout::check_no_rollout;
@@ -26,6 +26,8 @@ const PASS_EVERY: Millis = Millis::from_secs(1);
 const MAX_STARTING: u32 = 10;
 /// A spare that is not ready for this time is replaced. Creating a database can take many minutes.
 const BROKEN_AFTER: Millis = Millis::from_secs(30 * 60);
+/// The same for a spare that has run and is blocked, as it is when its secrets have changed. A new spare will probably run.
+const BLOCKED_AFTER: Millis = Millis::from_secs(10);
 /// The maximum number of places that are checked for a new tenant. Each check copies a part of the ledger.
 const MAX_CHECKED: usize = 64;
 
@@ -116,7 +118,9 @@ fn worth_keeping<'a>(state: &State, stock: &Stock, spares: &'a [Tenant], now: Ti
     let unready_since = |spare: &Tenant| state.trouble_of(spare.id).map_or(spare.created_at, |trouble| trouble.since);
     let (mut kept, unready): (Vec<_>, Vec<_>) = spares.iter().partition(|spare| ready_place(state, spare).is_some());
     let has_lost_volume = |spare: &Tenant| state.trouble_of(spare.id).is_some_and(|trouble| trouble.kind == TroubleKind::VolumeLost);
-    kept.extend(unready.into_iter().filter(|spare| now.since(unready_since(spare)) < BROKEN_AFTER && !has_lost_volume(spare)));
+    let has_run = |spare: &Tenant| matches!(spare.phase, Phase::Bound { running: true, .. });
+    let patience = |spare: &Tenant| if has_run(spare) && state.is_blocked(spare.id) { BLOCKED_AFTER } else { BROKEN_AFTER };
+    kept.extend(unready.into_iter().filter(|spare| now.since(unready_since(spare)) < patience(spare) && !has_lost_volume(spare)));
     kept.truncate(stock.wanted as usize);
     kept
 }

@@ -1,10 +1,11 @@
 //! A site is what the ledger knows about one cluster, apart from the sums. This module also finds the refusals that depend only on the
 //! site.
 //!
-//! A site changes only with the spec, the capacity, the pool, the credit or the state of its cluster, not when a tenant is added.
+//! A site changes only with the spec, the capacity, the pool, the sleepers or the state of its cluster, not when a tenant is added.
 
 use super::Refusal;
 use super::fit::Gauge;
+use crate::model::sleep::Sleepers;
 use crate::model::{
     Cluster, ClusterSpec, ClusterState, Name, NodeSize, Operator, PodSize, Pool, PoolKind, PoolPolicy, PreferenceTerm, RESOURCE_COUNT,
     Requirement, Resource, Resources, Revision, Taint, TaintEffect, TenantSpec,
@@ -34,6 +35,8 @@ pub(crate) struct Site {
     pub(crate) limit: [u64; RESOURCE_COUNT],
     /// The room that the cluster gains because its sleepers count with a share. It is included in `limit`.
     pub(crate) credit: Resources,
+    /// The tenants that earn the credit. A forecast changes them in its copy of the ledger.
+    pub(crate) sleepers: Sleepers,
     /// Sizes of existing nodes. If empty, the sizes are unknown.
     pub(crate) nodes: Vec<NodeSize>,
     /// Sizes of nodes that may still be added. They count for the largest pod that the cluster can take, but not for free room now.
@@ -60,6 +63,7 @@ impl Site {
             fenced: cluster.fenced,
             limit: limits(cluster),
             credit: Resources::default(),
+            sleepers: Sleepers::default(),
             gauge: Gauge::of(&nodes),
             nodes,
             addable: cluster.growth.nodes.iter().filter(|node| node.count > 0).copied().collect(),

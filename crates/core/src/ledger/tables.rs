@@ -9,6 +9,7 @@ use super::counts::{Counts, ShardLimits};
 use super::owners::{OwnerUse, ResidentTerms};
 use super::shard_counts::ShardCounts;
 use super::{Block, BuildFold, Layout, PoolRank, Site, columns, mix};
+use crate::model::sleep::Sleepers;
 use crate::model::{Cluster, ClusterId, ClusterState, Name, Owner, Pool, RESOURCE_COUNT, Resources, Revision, ShardId};
 
 pub(super) type Map<K, V> = GenericHashMap<K, V, BuildFold, DefaultSharedPtr>;
@@ -35,7 +36,7 @@ pub struct Ledger {
 impl Ledger {
     /// Adds a cluster, or updates its spec, capacity, state and pool. The cluster's sums and its credit do not change.
     pub fn put_cluster(&mut self, cluster: &Cluster, pool: Option<&Pool>) {
-        let site = Site::new(cluster, pool).with_credit(self.credit(cluster.id));
+        let site = Site { sleepers: self.sleepers(cluster.id), ..Site::new(cluster, pool).with_credit(self.credit(cluster.id)) };
         let sites = Arc::make_mut(&mut self.sites);
         if sites.len() <= cluster.id.row() {
             sites.resize(cluster.id.row() + 1, None);
@@ -50,12 +51,16 @@ impl Ledger {
         self.refresh(cluster.id);
     }
 
-    /// Sets the room that a cluster gains because its sleepers count with a share.
-    pub(crate) fn set_credit(&mut self, cluster: ClusterId, credit: Resources) {
+    /// Sets the sleepers of a cluster, and the room that it gains because they count with `share` percent.
+    pub(crate) fn set_sleepers(&mut self, cluster: ClusterId, sleepers: Sleepers, share: u32) {
         if let Some(Some(site)) = Arc::make_mut(&mut self.sites).get_mut(cluster.row()) {
-            *site = Arc::new(Site::clone(site).with_credit(credit));
+            *site = Arc::new(Site { sleepers, ..Site::clone(site).with_credit(sleepers.credit(share)) });
         }
         self.refresh(cluster);
+    }
+
+    pub(crate) fn sleepers(&self, cluster: ClusterId) -> Sleepers {
+        self.site(cluster).map_or_else(Sleepers::default, |site| site.sleepers)
     }
 
     pub(crate) fn credit(&self, cluster: ClusterId) -> Resources {

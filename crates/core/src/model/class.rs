@@ -42,7 +42,8 @@ pub struct ClassVersion {
     pub retain: Millis,
     /// JSON Schema of the tenants' values, as JSON text. If it is empty, tenants may have no values.
     pub values_schema: String,
-    /// The rest of the class document, as JSON text: manifests, secrets, network, quiesce, ready. This crate does not read this text.
+    /// The rest of the class document, as JSON text: manifests, secrets, network, quiesce, ready. This crate reads only
+    /// [`super::sleep::ClassSleep`].
     pub template: String,
     /// The log entry that created the version.
     pub created: Revision,

@@ -14,6 +14,52 @@ pub const MAX_REPORTED: usize = 10_000;
 pub const PEAK_DAYS: u64 = 28;
 const DAY: Millis = Millis::from_secs(24 * 3600);
 
+/// What admission and roll-outs need of a class version's `sleep`. Stored versions have it only in their templates.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ClassSleep {
+    /// Whether the class has an idle time; `None` without a template, because another system then runs the tenants.
+    pub is_allowed: Option<bool>,
+    /// Whether a tenant may get this version although it has never started its present version.
+    pub skips_versions: bool,
+}
+
+impl ClassSleep {
+    /// [`crate::apply`] uses this function, so its results never change.
+    pub(crate) fn of(template: &str) -> Self {
+        let field = |name| json_member(json_member(template, "sleep")?, name);
+        let has_idle_time = field("after").is_some_and(|after| !after.starts_with("\"never\""));
+        let skips_versions = field("skipVersions").is_some_and(|value| value.starts_with("true"));
+        Self { is_allowed: (!template.is_empty()).then_some(has_idle_time), skips_versions }
+    }
+}
+
+/// The rest of a JSON text from the value of a member on; `None` unless the text begins with an object that has this member. A library
+/// could read a text differently in its next release, and replicas would then disagree.
+fn json_member<'a>(text: &'a str, name: &str) -> Option<&'a str> {
+    let (mut depth, mut rest) = (0, text.trim_start().strip_prefix('{')?);
+    loop {
+        let (sign, after) = rest[rest.find(['"', '{', '[', '}', ']'])?..].split_at(1);
+        rest = after;
+        match sign {
+            "{" | "[" => depth += 1,
+            "}" | "]" if depth == 0 => return None,
+            "}" | "]" => depth -= 1,
+            _ => {
+                let mut is_escaped = false;
+                let end = after.bytes().position(|byte| {
+                    let is_end = byte == b'"' && !is_escaped;
+                    is_escaped = byte == b'\\' && !is_escaped;
+                    is_end
+                })?;
+                rest = &after[end + 1..];
+                if let Some(value) = rest.trim_start().strip_prefix(':').filter(|_| depth == 0 && after[..end] == *name) {
+                    return Some(value.trim_start());
+                }
+            }
+        }
+    }
+}
+
 /// What an operator or a roll-out wants from an agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Order {

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use crate::ledger::{Ledger, Neighbours, Refusal, Residents};
-use crate::model::{ClusterId, Name, Owner, ShardId, Share, TenantSpec};
+use crate::model::sleep::Tally;
+use crate::model::{ClusterId, Name, Owner, ShardId, Share, Tenant, TenantSpec};
 use crate::rules::spare::without_spares;
 use crate::schedule::{choose_shard, shard_refusals};
 use crate::state::State;
@@ -46,8 +47,10 @@ impl Books {
     }
 
     /// Counts a tenant in one more place, without any check.
-    pub(super) fn enter(&mut self, state: &State, spec: &TenantSpec, spot: Spot) {
+    pub(super) fn enter(&mut self, state: &State, tenant: &Tenant, spot: Spot) {
+        let spec = &tenant.spec;
         self.ledger.add(spec, Share::Full, spot.0, spot.1);
+        state.shift_share(&mut self.ledger, tenant, spot.0, Tally::plus);
         let difference = self.differences.entry(spec.name.clone()).or_default();
         if !remove(&mut difference.left, spot) {
             difference.entered.push(spot);
@@ -58,8 +61,10 @@ impl Books {
     }
 
     /// Stops counting a tenant in one of its places.
-    pub(super) fn leave(&mut self, spec: &TenantSpec, spot: Spot) {
+    pub(super) fn leave(&mut self, state: &State, tenant: &Tenant, spot: Spot) {
+        let spec = &tenant.spec;
         self.ledger.remove(spec, Share::Full, spot.0, spot.1);
+        state.shift_share(&mut self.ledger, tenant, spot.0, Tally::minus);
         let difference = self.differences.entry(spec.name.clone()).or_default();
         if remove(&mut difference.entered, spot) {
             self.claimants.retain(|(cluster, other)| (*cluster, &other.name) != (spot.0, &spec.name));

@@ -48,13 +48,13 @@ impl Mirror {
         outdated.retain(|tenant| self.counted[*tenant].map_or(NOWHERE, |(cluster, _)| cluster.row()) != places[*tenant]);
         for tenant in outdated.iter().copied() {
             if let Some(spot) = self.counted[tenant].take() {
-                books.leave(&problem.candidates[tenant].examined.tenant.spec, spot);
+                books.leave(state, &problem.candidates[tenant].examined.tenant, spot);
             }
         }
         for tenant in outdated.iter().copied().filter(|tenant| places[*tenant] != NOWHERE) {
             let (examined, cluster) = (&problem.candidates[tenant].examined, ClusterId(places[tenant] as u32));
             let shard = if cluster == examined.cluster { examined.shard } else { books.any_shard(state, &examined.tenant.spec, cluster) };
-            books.enter(state, &examined.tenant.spec, (cluster, shard));
+            books.enter(state, &examined.tenant, (cluster, shard));
             self.counted[tenant] = Some((cluster, shard));
         }
         LEDGER_WORK * (1 + outdated.len() as u64)

@@ -143,7 +143,7 @@ impl Reporter<'_, '_> {
         }
         let (examined, mut books) = (&candidate.examined, None);
         if candidate.is_entangled {
-            books.insert(problem.books.clone()).leave(&examined.tenant.spec, (examined.cluster, examined.shard));
+            books.insert(problem.books.clone()).leave(problem.task.state, &examined.tenant, (examined.cluster, examined.shard));
         }
         let (books, mut counts) = (books.as_ref().unwrap_or(&problem.books), BTreeMap::<&str, u32>::new());
         let worse = crate::rules::migration::worse_targets(problem.task.state, &examined.tenant);

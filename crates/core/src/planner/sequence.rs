@@ -16,9 +16,11 @@ use super::timetable::{Timetable, Trip, last_copy};
 use super::{Limit, Move, Reason};
 use crate::ledger::Ledger;
 use crate::model::goals::{MAX_MOVES, Points};
+use crate::model::sleep::Tally;
 use crate::model::{ClusterId, Millis, Phase, ShardId, Share, TenantId, place_in, places};
 use crate::rules::group::Trial;
 use crate::rules::maintenance::Schedule;
+use crate::rules::sleep::too_many_awake;
 use crate::rules::spare::without_spares;
 use crate::state::State;
 
@@ -53,11 +55,16 @@ impl Sequence {
         let ids = state.migrations().map(|(id, _)| id).chain(state.queued_moves().map(|(id, _)| id));
         for tenant in ids.collect::<BTreeSet<_>>().into_iter().filter_map(|id| state.tenant_by_id(id)) {
             settled.remove_places(&tenant.spec, &places(&tenant));
+            for place in places(&tenant).into_iter().filter(|place| place.share == Share::Full) {
+                state.shift_share(&mut settled, &tenant, place.binding.cluster, Tally::minus);
+            }
             if let Phase::Moving(moving) = &tenant.phase {
                 settled.add(&tenant.spec, Share::Full, destination(moving).cluster, destination(moving).shard);
+                state.shift_share(&mut settled, &tenant, destination(moving).cluster, Tally::plus);
             } else if let Some(target) = state.queued_move(tenant.id).and_then(|queued| queued.to) {
                 let shard = hard.any_shard(state, &tenant.spec, target);
-                hard.enter(state, &tenant.spec, (target, shard));
+                hard.enter(state, &tenant, (target, shard));
+                state.shift_share(&mut settled, &tenant, target, Tally::plus);
                 settled.add(&tenant.spec, Share::Full, target, shard);
             }
         }
@@ -186,14 +193,19 @@ impl Sequence {
     fn record(&mut self, layout: &Layout<'_>, tenant: usize, planned: Move, [shard, peak_shard]: [ShardId; 2], wave: (u32, Millis)) {
         let (state, examined, target) = (layout.problem.task.state, &layout.candidate(tenant).examined, planned.target);
         let (spec, source) = (&examined.tenant.spec, (examined.cluster, examined.shard));
-        self.hard.leave(spec, source);
+        self.hard.leave(state, &examined.tenant, source);
         // A tenant that moves back in its soak time counts in its target already.
         if place_in(&examined.tenant, target).is_none_or(|place| place.share != Share::Full) {
-            self.hard.enter(state, spec, (target, shard));
-            self.peak.enter(state, spec, (target, peak_shard));
+            self.hard.enter(state, &examined.tenant, (target, shard));
+            self.peak.enter(state, &examined.tenant, (target, peak_shard));
         }
         self.settled.remove(spec, Share::Full, source.0, source.1);
         self.settled.add(spec, Share::Full, target, shard);
+        state.shift_share(&mut self.settled, &examined.tenant, target, Tally::plus);
+        // A sleeper's move frees nothing for tenants that are awake, only for later peaks. A rebalance would move all sleepers in vain.
+        if layout.problem.task.reason().is_some() || too_many_awake(state, source.0).is_none() {
+            state.shift_share(&mut self.settled, &examined.tenant, source.0, Tally::minus);
+        }
         self.moved.insert(examined.tenant.id);
         self.tenants.push(Rc::clone(examined));
         let last_wave = self.moves.last().map_or(0, |last| last.wave + u32::from(wave.0 != self.wave.0));
@@ -220,7 +232,7 @@ impl Sequence {
         open.sort_by_key(is_elsewhere);
         for (count, earlier) in open.iter().enumerate() {
             let other = &self.tenants[*earlier as usize];
-            self.peak.leave(&other.tenant.spec, (other.cluster, other.shard));
+            self.peak.leave(task.state, &other.tenant, (other.cluster, other.shard));
             if let Some(shard) = admit(&mut self.peak, task.state, examined, target) {
                 return Some((shard, open[..=count].to_vec()));
             }
@@ -232,7 +244,7 @@ impl Sequence {
     /// Undoes [`Self::wait_for_room`].
     fn reopen(&mut self, state: &State, ended: &[u32]) {
         for other in ended.iter().map(|earlier| &self.tenants[*earlier as usize]) {
-            self.peak.enter(state, &other.tenant.spec, (other.cluster, other.shard));
+            self.peak.enter(state, &other.tenant, (other.cluster, other.shard));
         }
     }
 
@@ -295,8 +307,8 @@ impl Sequence {
 /// The shard that a tenant would get in a target. As in a real move, the tenant's present place does not count in the check.
 fn admit(books: &mut Books, state: &State, examined: &Examined, target: ClusterId) -> Option<ShardId> {
     let (spec, source) = (&examined.tenant.spec, (examined.cluster, examined.shard));
-    books.leave(spec, source);
+    books.leave(state, &examined.tenant, source);
     let shard = books.admit(state, spec, target).ok();
-    books.enter(state, spec, source);
+    books.enter(state, &examined.tenant, source);
     shard
 }

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{ClusterSeen, Condition, Limits, Memory, Step, TenantSeen, step};
-use crate::model::intent::ClusterIntent;
+use super::{ClusterSeen, Condition, Limits, Memory, NamespaceSeen, Part, PartSeen, Step, TenantSeen, step};
+use crate::model::intent::{ClusterIntent, TenantIntent};
 use crate::model::{Role, TenantId, Timestamp};
 
 /// What to do next in a cluster.
@@ -32,7 +32,7 @@ pub fn reconcile(intent: &ClusterIntent, seen: &ClusterSeen, limits: &Limits, me
         if let Some(known) = known {
             memory.rollout.observe(wanted, known, now);
         }
-        steps.push((wanted, step::step(wanted, known.unwrap_or(&nothing))));
+        steps.push((wanted, next_step(wanted, known.unwrap_or(&nothing))));
     }
     // Handle one shard after the other, so that a bad change affects only one shard at first.
     steps.sort_by_key(|(wanted, _)| (wanted.shard, wanted.id));
@@ -59,4 +59,21 @@ pub fn reconcile(intent: &ClusterIntent, seen: &ClusterSeen, limits: &Limits, me
     let named: BTreeSet<TenantId> = intent.tenants.iter().map(|wanted| wanted.id).collect();
     round.orphans = seen.tenants.keys().filter(|id| !named.contains(id)).copied().collect();
     round
+}
+
+/// The step of one tenant. A spare whose pods have started with secrets, settings or templates that have changed since is blocked instead of
+/// updated, so that no customer gets it and the placement service replaces it. An update might restart no pod, and renews no data.
+pub(super) fn next_step(wanted: &TenantIntent, seen: &TenantSeen) -> Step {
+    let step = step::step(wanted, seen);
+    if !wanted.is_spare() || wanted.role != Role::Run || seen.stopped || seen.namespace != NamespaceSeen::Ours(wanted.epoch) {
+        return step;
+    }
+    let is = |part, state| seen.parts.get(&part) == Some(&state);
+    let has_old_secret = is(Part::Workloads, PartSeen::Ready) && is(Part::Secrets, PartSeen::Differs);
+    let has_old_pods = step.condition == Condition::Running && seen.is_version_unproven && seen.warning.is_some();
+    if !has_old_secret && !has_old_pods {
+        return step;
+    }
+    let why = "its secrets or settings have changed since it started, so a new spare replaces it";
+    Step { actions: Vec::new(), condition: Condition::Blocked(why.to_owned()) }
 }

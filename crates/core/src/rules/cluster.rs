@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use crate::model::{Cluster, ClusterId, ClusterSpec, FeatureLevel, Kind, Name, Rejection, in_use, invalid, not_found};
+use crate::ledger::Site;
+use crate::model::{
+    Cluster, ClusterId, ClusterSpec, FeatureLevel, Kind, Name, Rejection, Resource, Resources, amount, in_use, invalid, not_found,
+};
 use crate::state::State;
 
 /// The largest allowed overcommit in percent. A greater value is probably a mistake.
@@ -50,7 +53,25 @@ pub(crate) fn check_cluster_spec(state: &State, spec: &ClusterSpec) -> Result<()
         return Err(invalid("spec.pool", format!("must stay {}, which rents this cluster", order.pool)));
     }
     check_cluster_limits(spec)?;
+    if let Some((known, pool)) = state.cluster(spec.name.as_str()).zip(state.pool(spec.pool.as_str())).filter(|_| changes_pool) {
+        check_share(state, &Cluster { spec: spec.clone(), ..Cluster::clone(known) }, pool.spec.sleep_share, "spec.pool")?;
+    }
     check_identity(state, spec)
+}
+
+/// Rejects a greater share for the sleepers of a cluster if they would not fit with it. `field` is the field that sets the share.
+pub(super) fn check_share(state: &State, cluster: &Cluster, share: u32, field: &str) -> Result<(), Rejection> {
+    if state.level() < FeatureLevel::ADMITTED_SHARES {
+        return Ok(());
+    }
+    let (ledger, credit) = (state.ledger(), state.counted_sleepers(cluster.id).credit(share));
+    let limit = Resources::from_array(Site::new(cluster, None).with_credit(credit).limit);
+    let (lost, excess) = (ledger.credit(cluster.id).saturating_sub(credit), ledger.used(cluster.id).saturating_sub(limit));
+    let Some(resource) = Resource::ALL.into_iter().find(|it| lost.get(*it) > 0 && excess.get(*it) > 0) else { return Ok(()) };
+    let (name, lacks) = (&cluster.spec.name, amount(resource, excess.get(resource)));
+    let problem =
+        format!("with a sleepShare of {share} %, cluster {name} would lack {lacks} of {resource}; first add nodes, or move tenants out");
+    Err(invalid(field, problem))
 }
 
 /// Checks the limits in a cluster's spec. These checks do not need the state.

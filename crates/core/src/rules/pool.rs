@@ -1,7 +1,7 @@
 //! Whether a pool may be declared with its prices and its cloud settings.
 
 use super::capacity::billed_currency;
-use super::cluster::check_cluster_limits;
+use super::cluster::{check_cluster_limits, check_share};
 use crate::model::capacity::Cloud;
 use crate::model::sleep::FULL_SHARE;
 use crate::model::{EgressPrice, FeatureLevel, Kind, MAX_QUANTITY, Name, PoolSpec, PutPool, Rejection, in_use, invalid};
@@ -49,6 +49,9 @@ pub(crate) fn check_pool(state: &State, PutPool { spec, egress, cloud, .. }: Put
         return Err(invalid("spec.sleep_share", format!("must be from 1 to {FULL_SHARE}")));
     }
     super::sleep_level::check_supported(state, "spec.sleep_share", spec.sleep_share != FULL_SHARE)?;
+    for cluster in state.clusters().filter(|cluster| cluster.spec.pool == spec.name) {
+        check_share(state, cluster, spec.sleep_share, "spec.sleep_share")?;
+    }
     cloud.map_or(Ok(()), |cloud| check_cloud(state, spec, cloud))?;
     egress.map_or(Ok(()), |egress| check_egress(state, egress))
 }

@@ -2,9 +2,10 @@
 
 use super::conflict::{Operation, check_free};
 use super::find_tenant;
+use super::rollout::is_kept_awake;
 use super::sleep_level::check_supported;
 use crate::model::sleep::{Activity, FULL_SHARE, MAX_REPORTED, Order, SeenSleep, ShareAdvice, SleepIntent};
-use crate::model::{ClusterId, Kind, Name, Rejection, Resource, Role, Tenant, amount, in_use, invalid, place_in};
+use crate::model::{ClusterId, FeatureLevel, Kind, Name, Rejection, Resource, Role, Tenant, amount, in_use, invalid, place_in};
 use crate::state::State;
 
 /// The recommended share lies this many standard deviations above the peak. Even at the peak, a cluster then lacks room about once in 700
@@ -23,12 +24,25 @@ pub(crate) fn tenant_with_news(state: &State, cluster: ClusterId, seen: &SeenSle
         None => seen.activity != Activity::CannotSleep,
         Some(known) => {
             let activity = if known.is_asleep { Activity::Asleep } else { Activity::Awake };
-            seen.activity != activity || known.order.is_some_and(|(given, _)| given <= seen.answered)
+            seen.activity != activity || is_answered(state, seen)
         }
     };
     let tenant = is_news.then(|| state.tenant_by_id(seen.id))??;
     let runs_here = place_in(&tenant, cluster).is_some_and(|place| place.role == Role::Run && place.binding.epoch == seen.epoch);
-    (runs_here && !tenant.spec.is_spare() && state.restore_of(tenant.id).is_none()).then_some(tenant)
+    (runs_here && !tenant.spec.is_spare() && state.restore_of(tenant.id).is_none() && !has_lost_idle_time(state, &tenant)).then_some(tenant)
+}
+
+/// Whether a report ends the tenant's open order.
+pub(crate) fn is_answered(state: &State, seen: &SeenSleep) -> bool {
+    let order = state.sleep_of(seen.id).and_then(|sleep| sleep.order);
+    order.is_some_and(|(given, _)| given <= seen.answered) && !is_kept_awake(state, seen.id)
+}
+
+/// Whether a change has ended a tenant's share. Its agent reports it as a sleeper until it has woken, which must not bring the share back.
+fn has_lost_idle_time(state: &State, tenant: &Tenant) -> bool {
+    let is_recent = tenant.spec.sleep_after.is_some() || state.has_untried_version(tenant.id);
+    let is_lost = state.sleep_of(tenant.id).is_none() && is_recent && state.allows_sleep(&tenant.spec) == Some(false);
+    is_lost && state.level() >= FeatureLevel::ADMITTED_SHARES
 }
 
 /// Checks an order, and returns its tenant. A tenant without a record is awake, so an order to wake it has no effect.

@@ -55,7 +55,9 @@ pub(crate) fn check_update(state: &State, ledger: &Ledger, tenant: &Tenant, spec
     match tenant.phase {
         Phase::Pending { .. } | Phase::Releasing { .. } | Phase::Retained { .. } | Phase::Purging { .. } => Ok(()),
         Phase::Bound { binding, .. } => check_update_in(state, ledger, tenant, spec, binding),
-        Phase::Moving(_) if !changes_shape(&tenant.spec, spec) => Ok(()),
+        Phase::Moving(_) if !changes_shape(&tenant.spec, spec) => {
+            check_lost_share(state, ledger, tenant, &Tenant { spec: spec.clone(), ..tenant.clone() })
+        }
         Phase::Moving(moving) => match update_wait(state, ledger, tenant, spec) {
             Some(wait) => Err(in_use(Kind::Tenant, spec.name.as_str(), wait.to_string())),
             None => check_update_in(state, ledger, tenant, spec, moving.serving()),
@@ -82,11 +84,26 @@ pub(super) fn check_sizes_in(
     binding: Binding,
 ) -> Result<(), Rejection> {
     check_volumes(state, tenant, spec)?;
+    let after = Tenant { spec: spec.clone(), ..tenant.clone() };
     if !tenant.spec.requests.grow_to(&spec.requests) {
-        return Ok(());
+        return check_lost_share(state, ledger, tenant, &after);
     }
     check_quota_with(state, ledger.owner_use(&spec.owner), &spec.owner, Some(tenant), Some(spec.requests.total))?;
-    check_own_place(ledger, tenant, spec, binding)
+    check_own_place(state, ledger, tenant, &after, binding)
+}
+
+/// Admits a change like greater requests if it makes a sleeper or a hibernated tenant count in full. The source of a move that is switched
+/// is not checked, because the tenant does not start there.
+fn check_lost_share(state: &State, ledger: &Ledger, before: &Tenant, after: &Tenant) -> Result<(), Rejection> {
+    if state.level() < FeatureLevel::ADMITTED_SHARES || !state.has_share(before) || state.keeps_share(before, after) {
+        return Ok(());
+    }
+    let mut changed = ledger.clone();
+    state.recount_share(&mut changed, before, after);
+    let target = if let Phase::Moving(moving) = after.phase { Some(moving.target) } else { None };
+    let mut losing =
+        after.phase.binding().into_iter().chain(target).filter(|at| ledger.credit(at.cluster).exceeds(changed.credit(at.cluster)));
+    losing.try_for_each(|binding| check_own_place(state, ledger, before, after, binding))
 }
 
 /// Where a tenant is placed when it is undeleted: always in the cluster that has its volumes. Rejected if that cluster has no room. `None`
@@ -95,12 +112,15 @@ pub(crate) fn check_undelete(state: &State, ledger: &Ledger, tenant: &Tenant) ->
     check_free(state, tenant, Operation::Undelete)?;
     match tenant.phase {
         Phase::Pending { .. } | Phase::Bound { .. } | Phase::Moving(_) | Phase::Purging { .. } => Ok(None),
-        Phase::Releasing { binding, .. } => Ok(Some(binding)),
+        Phase::Releasing { binding, .. } => {
+            check_lost_share(state, ledger, tenant, &Tenant { phase: Phase::Bound { binding, running: false }, ..tenant.clone() })?;
+            Ok(Some(binding))
+        }
         Phase::Retained { binding, .. } => {
             let owner = &tenant.spec.owner;
             check_quota_with(state, ledger.owner_use(owner), owner, Some(tenant), Some(tenant.spec.requests.total))?;
             let back = Binding { shard: shard_to_return_to(state, ledger, binding), ..binding };
-            check_own_place(ledger, tenant, &tenant.spec, back)?;
+            check_own_place(state, ledger, tenant, tenant, back)?;
             Ok(Some(back))
         }
     }
@@ -146,12 +166,15 @@ fn check_volumes(state: &State, tenant: &Tenant, after: &TenantSpec) -> Result<(
     Ok(())
 }
 
-/// Checks whether a tenant with a new spec fits into a shard of its own cluster. The resources that the tenant uses now are subtracted
+/// Checks whether a tenant `after` a change fits into a shard of its own cluster. The resources that the tenant uses now are subtracted
 /// first.
-fn check_own_place(ledger: &Ledger, tenant: &Tenant, spec: &TenantSpec, binding: Binding) -> Result<(), Rejection> {
+fn check_own_place(state: &State, ledger: &Ledger, tenant: &Tenant, after: &Tenant, binding: Binding) -> Result<(), Rejection> {
     let mut without = ledger.clone();
     without.remove_places(&tenant.spec, &places(tenant));
-    match without.check_limits(spec, binding.cluster, binding.shard) {
+    if state.level() >= FeatureLevel::ADMITTED_SHARES {
+        state.recount_share(&mut without, tenant, after);
+    }
+    match without.check_limits(&after.spec, binding.cluster, binding.shard) {
         Ok(()) => Ok(()),
         Err(refusal) => Err(Rejection::Unplaceable { reason: refusal_reason(binding.cluster, refusal) }),
     }

@@ -76,7 +76,7 @@ impl State {
         let mut fresh = Ledger::default();
         for cluster in self.clusters.values() {
             fresh.put_cluster(cluster, self.pool(cluster.spec.pool.as_str()).map(|pool| &**pool));
-            fresh.set_credit(cluster.id, self.credit_of(cluster.id));
+            self.copy_sleepers(&mut fresh, cluster.id);
         }
         for tenant in self.tenants.iter().map(Packed::tenant) {
             fresh.add_places(&tenant.spec, &places(&tenant));

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use imbl::OrdMap;
 
 use super::digest::{self, Tag};
+use crate::model::sleep::ClassSleep;
 use crate::model::{ClassVersion, Name};
 
 #[derive(Clone, Debug, PartialEq)]
@@ -12,6 +13,8 @@ struct Entry {
     class: Arc<ClassVersion>,
     /// How many tenants use the version. This number is derived from the tenants, so it is not part of the digest.
     tenants: u32,
+    /// Derived from the template, which is too long to parse for each tenant.
+    sleep: ClassSleep,
 }
 
 /// The class versions, by name and version.
@@ -31,6 +34,10 @@ impl Classes {
         self.entry(name, version).map_or(0, |entry| entry.tenants)
     }
 
+    pub(crate) fn sleep(&self, name: &str, version: &str) -> ClassSleep {
+        self.entry(name, version).map(|entry| entry.sleep).unwrap_or_default()
+    }
+
     /// All class versions, sorted by name, then by version.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Arc<ClassVersion>> {
         self.entries().map(|entry| &entry.class)
@@ -45,7 +52,7 @@ impl Classes {
     pub(crate) fn add(&mut self, class: Arc<ClassVersion>) {
         self.digest = self.digest.wrapping_add(digest_of(&class));
         let versions = self.versions.entry(class.name.clone()).or_default();
-        versions.insert(class.version.clone(), Entry { class, tenants: 0 });
+        versions.insert(class.version.clone(), Entry { sleep: ClassSleep::of(&class.template), class, tenants: 0 });
     }
 
     /// Removes a class version that no tenant uses.

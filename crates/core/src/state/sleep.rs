@@ -1,10 +1,11 @@
 //! Sleep records, and what is derived from them: the sums of each cluster's sleepers, and its credit in the ledger.
 
-use super::sleeper_sums::{SleeperSums, group_of};
+use super::sleeper_sums::{Group, SleeperSums, group_of};
 use super::{Packed, State};
-use crate::model::sleep::{FULL_SHARE, Sleep, Sleepers, Tally};
+use crate::ledger::Ledger;
+use crate::model::sleep::{ClassSleep, FULL_SHARE, Sleep, Sleepers, Tally};
 use crate::model::spare::spare_owner;
-use crate::model::{ClusterId, Desired, Name, Phase, Resources, Share, Tenant, TenantId, places};
+use crate::model::{ClusterId, Desired, FeatureLevel, Name, Phase, Resources, Share, Tenant, TenantId, TenantSpec, places};
 
 impl State {
     /// The record of a tenant whose agent has reported that it may sleep. A deleted tenant keeps it until the tenant is reported as stopped.
@@ -16,6 +17,17 @@ impl State {
     #[must_use]
     pub fn is_asleep(&self, id: TenantId) -> bool {
         self.sleep_of(id).is_some_and(|sleep| sleep.is_asleep)
+    }
+
+    #[must_use]
+    pub fn class_sleep(&self, class: &Name, version: &str) -> ClassSleep {
+        self.classes.sleep(class.as_str(), version)
+    }
+
+    /// Whether a tenant with this spec has an idle time; `None` if only its agent knows.
+    #[must_use]
+    pub fn allows_sleep(&self, spec: &TenantSpec) -> Option<bool> {
+        spec.sleep_after.map(|after| after.0 > 0).or_else(|| self.class_sleep(&spec.class, &spec.version).is_allowed)
     }
 
     /// Whether a tenant is neither hibernated nor asleep. Only such a tenant is stopped by a move, and shows that it can start in the target.
@@ -41,7 +53,8 @@ impl State {
     }
 
     /// The share of a cluster's pool, in percent.
-    pub(crate) fn sleep_share(&self, cluster: ClusterId) -> u32 {
+    #[must_use]
+    pub fn sleep_share(&self, cluster: ClusterId) -> u32 {
         self.cluster_by_id(cluster).and_then(|it| self.pool(it.spec.pool.as_str())).map_or(FULL_SHARE, |pool| pool.spec.sleep_share)
     }
 
@@ -78,13 +91,71 @@ impl State {
     pub(super) fn recount_sleeper(&mut self, before: Option<&Tenant>, after: Option<&Tenant>) {
         let was_counted = before.is_some_and(|before| self.count_sleeper(before, Tally::minus));
         if let Some((before, after)) = before.zip(after).filter(|_| was_counted)
-            && !keeps_record(before, after)
+            && !self.keeps_sleep(before, after)
         {
             self.records.sleep.remove(&after.id);
         }
         if after.is_some_and(|after| self.count_sleeper(after, Tally::plus)) || was_counted {
             before.into_iter().chain(after).flat_map(places).for_each(|place| self.update_credit(place.binding.cluster));
         }
+    }
+
+    /// Like [`keeps_record`]. A tenant that loses its idle time counts in full at once, so that the next change cannot use the same room.
+    fn keeps_sleep(&self, before: &Tenant, after: &Tenant) -> bool {
+        let forbids = |tenant: &Tenant| self.allows_sleep(&tenant.spec) == Some(false);
+        keeps_record(before, after) && !(self.level() >= FeatureLevel::ADMITTED_SHARES && forbids(after) && !forbids(before))
+    }
+
+    /// Whether the pool's share applies to a tenant.
+    pub(crate) fn has_share(&self, tenant: &Tenant) -> bool {
+        group_of(tenant.spec.desired, self.sleep_of(tenant.id)).is_some()
+    }
+
+    /// Whether the pool's share still applies to a tenant after a change that is not applied yet.
+    pub(crate) fn keeps_share(&self, before: &Tenant, after: &Tenant) -> bool {
+        self.group_after(before, after).is_some()
+    }
+
+    fn group_after(&self, before: &Tenant, after: &Tenant) -> Option<Group> {
+        group_of(after.spec.desired, self.sleep_of(before.id).filter(|_| self.keeps_sleep(before, after)))
+    }
+
+    /// Gives a copy of the ledger the credit that a cluster would have after a sleeper's arrival ([`Tally::plus`]) or departure
+    /// ([`Tally::minus`]). Does nothing for other tenants.
+    pub(crate) fn shift_share(&self, ledger: &mut Ledger, tenant: &Tenant, cluster: ClusterId, change: fn(Tally, Tally) -> Tally) {
+        self.shift_group(ledger, group_of(tenant.spec.desired, self.sleep_of(tenant.id)), tenant, cluster, change);
+    }
+
+    /// Gives a copy of the ledger the credits that a tenant's clusters would have after a change of the tenant.
+    pub(crate) fn recount_share(&self, ledger: &mut Ledger, before: &Tenant, after: &Tenant) {
+        let clusters = |tenant| places(tenant).into_iter().filter(|place| place.share == Share::Full).map(|place| place.binding.cluster);
+        clusters(before).for_each(|cluster| self.shift_share(ledger, before, cluster, Tally::minus));
+        clusters(after).for_each(|cluster| self.shift_group(ledger, self.group_after(before, after), after, cluster, Tally::plus));
+    }
+
+    fn shift_group(&self, ledger: &mut Ledger, group: Option<Group>, tenant: &Tenant, at: ClusterId, change: fn(Tally, Tally) -> Tally) {
+        let Some((group, share)) = group.map(|group| (group, self.sleep_share(at))).filter(|(_, share)| *share < FULL_SHARE) else {
+            return;
+        };
+        let mut sleepers = ledger.sleepers(at);
+        let tally = group(&mut sleepers);
+        *tally = change(*tally, Tally::of(tenant.spec.requests.total));
+        ledger.set_sleepers(at, sleepers, share);
+    }
+
+    /// Gives a copy of the ledger the sleepers that count in a cluster now.
+    pub(crate) fn copy_sleepers(&self, ledger: &mut Ledger, cluster: ClusterId) {
+        if let Some((sleepers, share)) = self.outdated_sleepers(ledger, cluster) {
+            ledger.set_sleepers(cluster, sleepers, share);
+        }
+    }
+
+    /// What a ledger should know of a cluster's sleepers, if it differs. With the full share they earn no credit, and the ledger need not
+    /// change with each wake.
+    fn outdated_sleepers(&self, ledger: &Ledger, cluster: ClusterId) -> Option<(Sleepers, u32)> {
+        let share = self.sleep_share(cluster);
+        let sleepers = if share < FULL_SHARE { self.counted_sleepers(cluster) } else { Sleepers::default() };
+        (sleepers != ledger.sleepers(cluster) || sleepers.credit(share) != ledger.credit(cluster)).then_some((sleepers, share))
     }
 
     /// Returns whether the tenant is a sleeper.
@@ -94,14 +165,9 @@ impl State {
         true
     }
 
-    pub(super) fn credit_of(&self, cluster: ClusterId) -> Resources {
-        self.counted_sleepers(cluster).credit(self.sleep_share(cluster))
-    }
-
     pub(super) fn update_credit(&mut self, cluster: ClusterId) {
-        let credit = self.credit_of(cluster);
-        if credit != self.ledger.credit(cluster) {
-            self.ledger_mut().set_credit(cluster, credit);
+        if let Some((sleepers, share)) = self.outdated_sleepers(&self.ledger, cluster) {
+            self.ledger_mut().set_sleepers(cluster, sleepers, share);
         }
     }
 

@@ -19,7 +19,7 @@ pub(super) struct Sums {
 pub(super) struct SleeperSums(pub(super) OrdMap<ClusterId, Sums>);
 
 /// Selects the tally in which a tenant counts.
-type Group = fn(&mut Sleepers) -> &mut Tally;
+pub(super) type Group = fn(&mut Sleepers) -> &mut Tally;
 
 pub(super) fn group_of(desired: Desired, record: Option<&Sleep>) -> Option<Group> {
     Some(match (desired, record) {

@@ -18,6 +18,11 @@ pub fn put_spares(version: &str, count: u32, per: Per) -> Ask {
     Ask::PutClass { class: Box::new(ClassVersion { spares: Some(Spares { count, per }), ..class(version, 100) }) }
 }
 
+/// A version of `shop` with this value of `sleep`, as JSON.
+pub fn put_sleep(version: &str, sleep: &str) -> Ask {
+    Ask::PutClass { class: Box::new(ClassVersion { template: format!(r#"{{"sleep":{sleep}}}"#), ..class(version, 100) }) }
+}
+
 impl Fleet {
     /// The report of a tenant's agent, which has acted on the orders up to `answered`.
     pub fn sleep_report(&self, tenant: &str, activity: Activity, answered: Revision) -> Ask {

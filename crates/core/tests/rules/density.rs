@@ -1,12 +1,17 @@
 //! The share with which sleepers count, its recommendation, and clusters in which too many wake.
 
-use super::plan_fleet::{id_of, made, set_rebalancer};
+use super::plan_fleet::{act, apply, id_of, made, set_rebalancer};
 use super::renting_fleet::{cloud, deliver, join, orders, pass, put_cloud};
 use crate::common::sleep::*;
 use crate::common::*;
+use roadstead_core::decide::forecast_drain;
 use roadstead_core::model::plan::{Purpose, RebalancerMode};
+use roadstead_core::model::rollout::{BasisPoints, Cohort, RolloutOptions};
 use roadstead_core::model::sleep::{Activity, ShareAdvice};
-use roadstead_core::model::{Ask, ClusterState, Command, Desired, Done, ObservedPhase, SUPPORTED_LEVEL, TenantSpec};
+use roadstead_core::model::{
+    Ask, ClusterSpec, ClusterState, Command, Desired, Done, Millis, ObservedPhase, Outcome, Rejection, SUPPORTED_LEVEL, TenantSpec,
+};
+use roadstead_core::rules::rollout::select;
 use roadstead_core::rules::sleep::{share_advice, too_many_awake};
 
 const DAY_S: u64 = 24 * 3600;
@@ -97,7 +102,8 @@ fn the_rebalancer_moves_sleepers_out_of_an_overfull_cluster() {
     fleet.add_cluster(cluster("c1", 100), 200);
     fleet.support_moves();
     let moves = made(&fleet, Purpose::Rebalance).moves;
-    assert!(moves.len() == 2 && moves.iter().all(|planned| fleet.state.is_asleep(planned.id)), "{moves:?}");
+    // Two moves relieve the source. They take only a share of the target, so two more even the load out.
+    assert!(moves.len() == 4 && moves.iter().all(|planned| fleet.state.is_asleep(planned.id)), "{moves:?}");
 }
 
 #[test]
@@ -132,4 +138,74 @@ fn the_recommendation_follows_the_peaks_after_the_first_day_and_forgets_old_ones
     };
     let expected = [(1000, None), (300, None), (300, Some(39)), (100, Some(14))].map(Some);
     assert_eq!([peak_after(0, 10), peak_after(1, 3), peak_after(1, 1), peak_after(27, 1)], expected);
+}
+
+fn update(fleet: &mut Fleet, tenant: &str, change: impl FnOnce(&mut TenantSpec)) -> bool {
+    let mut spec = Box::new(fleet.tenant(tenant).spec);
+    change(&mut spec);
+    let outcome = fleet.ask(Ask::UpdateTenant { spec, expected: None });
+    fleet.check();
+    assert!(matches!(outcome, Outcome::Done(_) | Outcome::Rejected(Rejection::Unplaceable { .. })), "{outcome:?}");
+    matches!(outcome, Outcome::Done(_))
+}
+
+#[test]
+fn a_version_without_sleep_reaches_only_the_sleepers_that_fit_in_full_as_its_dry_run_says() {
+    let mut fleet = dense_fleet(10);
+    fleet.must(put_sleep("never", "null"));
+    let options = RolloutOptions { cohorts: vec![Cohort::Share(BasisPoints::ALL)], ..RolloutOptions::default() };
+    let members = select(&fleet.state, &name("shop"), "never", options, |_| None).expect("a selection").members;
+    assert_eq!(members.iter().filter(|chosen| chosen.skip.is_none()).count(), 2);
+    for chosen in members {
+        let tenant = fleet.state.tenant_by_id(chosen.id).expect("a tenant").spec.name;
+        assert_eq!(update(&mut fleet, tenant.as_str(), |spec| spec.version = "never".to_owned()), chosen.skip.is_none());
+        // Its agent reports it as a sleeper until it has woken.
+        fleet.report_sleep(tenant.as_str(), Activity::Asleep);
+    }
+    assert_eq!((free_cpu(&fleet), state_of(&fleet)), (0, Some(ClusterState::Active)));
+}
+
+#[test]
+fn a_tenant_leaves_sleep_or_hibernation_for_good_only_with_room() {
+    let mut fleet = dense_fleet(12);
+    let ends_sleep = |spec: &mut TenantSpec| spec.sleep_after = Some(Millis(0));
+    assert!(update(&mut fleet, "t0", ends_sleep) && !update(&mut fleet, "t1", ends_sleep));
+    assert!(update(&mut fleet, "t1", |spec| spec.desired = Desired::Hibernated));
+    assert!(!update(&mut fleet, "t1", |spec| spec.desired = Desired::Running));
+    fleet.release("t2");
+    assert!(matches!(fleet.refused(Ask::UndeleteTenant { name: name("t2") }), Rejection::Unplaceable { .. }));
+}
+
+#[test]
+fn greater_requests_of_a_sleeper_count_with_the_share() {
+    let mut fleet = dense_fleet(12);
+    fleet.must(Ask::PutClass { class: Box::new(class("large", 300)) });
+    let grown = ["t0", "t1", "t2"].map(|tenant| update(&mut fleet, tenant, |spec| spec.version = "large".to_owned()));
+    assert_eq!((grown, free_cpu(&fleet)), ([true, true, false], 0));
+}
+
+#[test]
+fn a_greater_share_needs_room_in_each_cluster() {
+    let mut fleet = dense_fleet(12);
+    fleet.must(put_share(33));
+    let refusal = fleet.refused(put_share(50)).to_string();
+    assert!(refusal.contains("cluster c0 would lack 200m of cpu"), "{refusal}");
+    fleet.must(Ask::PutPool { spec: pool("other"), expected: None });
+    let spec = Box::new(ClusterSpec { pool: name("other"), ..fleet.state.cluster("c0").expect("declared").spec.clone() });
+    assert!(fleet.refused(Ask::PutCluster { spec, expected: None }).to_string().contains("would lack"));
+}
+
+#[test]
+fn the_forecast_the_plan_and_the_moves_of_a_drain_fit_sleepers_into_an_equal_cluster() {
+    let mut fleet = dense_fleet(12);
+    fleet.add_cluster(cluster("c1", 100), 400);
+    fleet.support_moves();
+    fleet.limit_moves(UNLIMITED_MOVES);
+    assert_eq!(forecast_drain(&fleet.state, id_of(&fleet, "c0"), None, |_| None).movable, 12);
+    let plan = made(&fleet, Purpose::Drain { cluster: name("c0") });
+    assert_eq!(plan.moves.len(), 12);
+    apply(&mut fleet, plan);
+    act(&mut fleet);
+    let states = super::plan_fleet::states(&fleet, "p");
+    assert!(fleet.moving().len() > 4 && states.iter().all(|state| !state.contains("no longer")), "{states:?}");
 }

@@ -1,11 +1,12 @@
 //! Reports and orders about sleep, and sleepers that move.
 
-use super::plan_fleet::{act, fleet_with, home_of, id_of};
+use super::plan_fleet::{act, fleet_with, home_of, id_of, plan_of, set_rebalancer};
 use super::restore_fleet::wanted_in;
 use crate::common::sleep::*;
 use crate::common::*;
 use roadstead_core::model::backup::BackupCommand;
-use roadstead_core::model::migration::{MoveOptions, Stage};
+use roadstead_core::model::migration::{MoveOptions, SoakEnd, Stage};
+use roadstead_core::model::plan::{PlanCommand, PlanRequest, RebalancerMode};
 use roadstead_core::model::sleep::{Activity, Order, SleepCommand};
 use roadstead_core::model::{Ask, Command, Desired, EventKind, FeatureLevel, Millis, MovesAtOnce, ObservedPhase, Revision, TenantSpec};
 use roadstead_core::rules::migration::predicted_restart;
@@ -140,4 +141,39 @@ fn below_the_level_reports_are_dropped_and_settings_are_refused() {
         assert!(fleet.refused(ask).to_string().contains("needs newer replicas"));
     }
     assert_eq!(fleet.log.len(), entries);
+}
+
+#[test]
+fn one_sleeper_that_has_run_in_a_target_proves_it_for_its_class() {
+    let mut fleet = fleet_with(&[("a", "c0"), ("b", "c0"), ("c", "c0")]);
+    ["a", "b", "c"].into_iter().for_each(|tenant| fleet.report_sleep(tenant, Activity::Asleep));
+    set_rebalancer(&mut fleet, RebalancerMode::Apply);
+    let plan = Box::new(plan_of(&fleet, "p", &[("a", "c1"), ("b", "c1"), ("c", "c1")]));
+    fleet.command(Command::Plan(PlanCommand::Requested(PlanRequest::Store { plan, apply: true })));
+    act(&mut fleet);
+    ["a", "b"].into_iter().for_each(|tenant| carry(&mut fleet, tenant, Stage::Soak));
+    let soak_end = |fleet: &Fleet, tenant| fleet.state.migration_of(fleet.tenant(tenant).id).expect("a migration").soak_end;
+    fleet.report_sleep("a", Activity::Awake);
+    assert_eq!(soak_end(&fleet, "b"), SoakEnd::AfterStart, "a wake is no start yet");
+    fleet.report_sleep("a", Activity::Asleep);
+    carry(&mut fleet, "c", Stage::Soak);
+    assert_eq!(["a", "b", "c"].map(|tenant| soak_end(&fleet, tenant)), [SoakEnd::OnTime; 3]);
+}
+
+#[test]
+fn only_the_field_sleep_of_a_template_says_whether_its_tenants_may_sleep() {
+    let mut fleet = fleet_with(&[]);
+    let cases = [
+        (r#"{"local":{"sleep":{"after":"1s"}},"manifests":"\"sleep\": {\"after\\"}"#, Some(false)),
+        (r#"{ "a": ["}", "sleep"], "sleep" : { "ignore": [{"path": "/"}], "after" : "15m" } }"#, Some(true)),
+        (r#"{"sleep":{"after":"never"}}"#, Some(false)),
+        (r#"{"sleep":null,"other":{"after":"1s"}}"#, Some(false)),
+        ("", None),
+    ];
+    for (number, (template, expected)) in cases.into_iter().enumerate() {
+        let mut class = Box::new(class(&format!("v{number}"), 100));
+        template.clone_into(&mut class.template);
+        fleet.must(Ask::PutClass { class });
+        assert_eq!(fleet.state.class_sleep(&name("shop"), &format!("v{number}")).is_allowed, expected, "{template}");
+    }
 }

@@ -298,7 +298,7 @@ fn a_roll_out_skips_no_tenant_for_the_room_of_spares() {
 fn a_spare_that_stays_broken_is_replaced_unless_its_cluster_is_silent() {
     let mut fleet = stocked_fleet(5, 1);
     let broken = fleet.spares().remove(0);
-    fleet.report_facts(broken.spec.name.as_str(), &[], Some((TroubleKind::Blocked, "the image does not exist")));
+    fleet.report_facts(broken.spec.name.as_str(), &[], Some((TroubleKind::Waits, "a pod keeps crashing")));
     pass(&mut fleet, 29 * 60);
     let mut silent = fleet.clone();
     silent.command(Command::MarkSilent { cluster: id_of(&fleet, "c0") });
@@ -307,6 +307,17 @@ fn a_spare_that_stays_broken_is_replaced_unless_its_cluster_is_silent() {
     pass(&mut fleet, 60);
     fleet.tend_spares();
     assert!(matches!(&fleet.spares()[..], [new] if new.id != broken.id));
+}
+
+#[test]
+fn a_spare_that_has_run_and_is_blocked_is_not_taken_and_soon_replaced() {
+    let mut fleet = stocked_fleet(5, 1);
+    let old = fleet.spares().remove(0);
+    fleet.report_facts(old.spec.name.as_str(), &[], Some((TroubleKind::Blocked, "its secrets have changed")));
+    assert!(!takes_spare(&mut fleet, customer("a")));
+    pass(&mut fleet, 10);
+    fleet.tend_spares();
+    assert!(matches!(&fleet.spares()[..], [new] if new.id != old.id));
 }
 
 #[test]

@@ -101,6 +101,28 @@ async fn a_browser_gets_the_waiting_page_and_wakes_the_tenant() {
 }
 
 #[tokio::test]
+async fn a_browser_gets_the_waiting_page_also_while_the_application_does_not_listen_yet() {
+    let (gate, port) = start_gate(crate::Limits { time: LONG, ..Default::default() }).await;
+    gate.set_sleep(Some(Sleep { is_asleep: true, has_page: true, ..Sleep::default() }));
+    // Bound, so that no other test gets the port, but not listening.
+    let application = tokio::net::TcpSocket::new_v4().unwrap();
+    application.bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
+    gate.pass(application.local_addr().unwrap());
+    let mut browser = send(port, "GET / HTTP/1.1\r\nhost: shop.example\r\naccept: text/html\r\nuser-agent: Mozilla/5.0\r\n\r\n").await;
+    assert!(read_to(&mut browser, "</html>").await.contains("refresh"));
+}
+
+#[tokio::test]
+async fn an_ignored_request_in_flight_counts_only_when_the_hold_is_confirmed() {
+    let mut agent = Agent::start(Traffic::Requests, LONG).await;
+    agent.set(false).await;
+    let _client = get(agent.port, "/status/slow").await;
+    let _unanswered = next_request(&agent.application).await;
+    assert!(agent.set(false).await.used.is_empty());
+    assert_eq!(agent.set(true).await.used, [SHOP]);
+}
+
+#[tokio::test]
 async fn an_open_answer_counts_as_use_when_the_hold_is_confirmed() {
     let mut agent = Agent::start(Traffic::Requests, LONG).await;
     agent.set(false).await;

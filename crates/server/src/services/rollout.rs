@@ -10,12 +10,12 @@ use roadstead_api::v1::rollout_service_server::RolloutService;
 use roadstead_class::Class;
 use roadstead_core::model::rollout::{Member, MemberStatus, ReadyReport, ReadyTenant, Rollout, RolloutControl, RolloutState, Start};
 use roadstead_core::model::{
-    Ask, FeatureLevel, Kind, MAX_VERSION_LEN, Name, ObservedPhase, ObservedTenant, Outcome, Principal, Rejection, Report, Retry,
+    Ask, Desired, FeatureLevel, Kind, MAX_VERSION_LEN, Name, ObservedPhase, ObservedTenant, Outcome, Principal, Rejection, Report, Retry,
     RolloutAsk, Tenant, TenantSpec,
 };
 use roadstead_core::rules::rollout::{
-    Progress, all_troubled_with, diverged_from, has_failed, later_versions, left_by_restore, left_by_undo, select_undo, select_with_retry,
-    skip_without_backups, troubled_after_undo, troubled_canary,
+    Progress, all_troubled_with, diverged_from, has_failed, later_versions, left_by_restore, left_by_undo, never_started, select_undo,
+    select_with_retry, skip_without_backups, troubled_after_undo, troubled_canary,
 };
 use roadstead_core::state::State;
 use roadstead_wire::check::{At, Check};
@@ -33,6 +33,9 @@ use super::dry_run;
 const MAX_NAMES: usize = 1000;
 /// The maximum number of tenants that an error message names.
 const MAX_NAMED: usize = 10;
+/// The warning for a request that leaves the soak time out.
+const NO_SOAK: &str = "without a soak time, a version that fails some seconds after its start reaches every tenant; give `--soak 10m`, or \
+                       `--soak 0s` to accept that";
 
 /// `RolloutService` on one replica.
 #[derive(Debug)]
@@ -157,10 +160,8 @@ fn check_records_hold(state: &State, start: &Start) -> Result<(), ApiError> {
     }
     let diverged = if start.is_undo { Vec::new() } else { diverged_from(state, &start.class, &start.version) };
     let Some(first) = diverged.first() else { return Ok(()) };
-    let names: Vec<&str> = diverged.iter().take(MAX_NAMED).map(|it| it.tenant.spec.name.as_str()).collect();
-    let more = if diverged.len() > MAX_NAMED { format!(" and {} more", diverged.len() - MAX_NAMED) } else { String::new() };
-    let (version, names) = (&start.version, names.join(", "));
-    let problem = format!("no roll-out can give version {version} to {names}{more}; tenant {}: {}", first.tenant.spec.name, first.why());
+    let (version, names) = (&start.version, first_names(diverged.iter().map(|it| &it.tenant)));
+    let problem = format!("no roll-out can give version {version} to {names}; tenant {}: {}", first.tenant.spec.name, first.why());
     Err(refused(state, &Rejection::InUse { kind: Kind::Class, name: start.class.to_string(), problem }))
 }
 
@@ -230,9 +231,27 @@ fn check_returned_run(state: &State, class: &Name) -> Result<(), ApiError> {
 }
 
 /// What a caller should know about a roll-out of a version, as one message; empty if there is nothing.
-fn warnings(state: &State, class: &Name, version: &str) -> String {
-    let all = [way_back_warning(state, class, version), detach_warning(state, class, version)];
-    all.into_iter().filter(|warning| !warning.is_empty()).collect::<Vec<_>>().join("; ")
+fn warnings(state: &State, class: &Name, version: &str, has_soak: bool) -> String {
+    let all = [way_back_warning(state, class, version), detach_warning(state, class, version), skip_warning(state, class, version)];
+    let all = all.into_iter().chain((!has_soak).then(|| NO_SOAK.to_owned()));
+    all.filter(|warning| !warning.is_empty()).collect::<Vec<_>>().join("; ")
+}
+
+/// The warning for tenants that have never started their present version; empty if there is none.
+fn skip_warning(state: &State, class: &Name, version: &str) -> String {
+    let (sleeping, hibernated): (Vec<_>, Vec<_>) =
+        never_started(state, class, version).into_iter().partition(|tenant| tenant.spec.desired == Desired::Running);
+    let effects = [("sleeping", sleeping, "are woken with it first"), ("hibernated", hibernated, "skip it unless you wake them first")];
+    let warnings = effects.iter().filter(|(_, tenants, _)| !tenants.is_empty()).map(|(kind, tenants, effect)| {
+        format!("these {kind} tenants have never started their present version, and {effect}: {}", first_names(tenants.iter()))
+    });
+    warnings.collect::<Vec<_>>().join("; ")
+}
+
+/// The first names, and the number of the others.
+fn first_names<'a>(tenants: impl ExactSizeIterator<Item = &'a Tenant>) -> String {
+    let more = if tenants.len() > MAX_NAMED { format!(" and {} more", tenants.len() - MAX_NAMED) } else { String::new() };
+    tenants.take(MAX_NAMED).map(|tenant| tenant.spec.name.as_str()).collect::<Vec<_>>().join(", ") + &more
 }
 
 /// The warning for a roll-out with nothing to do, if tenants are not ready with its version; otherwise empty.
@@ -348,8 +367,11 @@ impl RolloutService for Rollouts {
         })?;
         let (by, state) = (&call.access.caller().principal, self.context.state(true).await?);
         let asked = (Arc::clone(&state), class.clone(), version.clone());
-        let (warning, troubled) =
-            self.context.heavy(move || Ok((warnings(&asked.0, &asked.1, &asked.2), trouble_warning(&asked.0, &asked.1, &asked.2)))).await?;
+        let has_soak = call.message.options.as_ref().is_some_and(|options| options.soak.is_some());
+        let (warning, troubled) = self
+            .context
+            .heavy(move || Ok((warnings(&asked.0, &asked.1, &asked.2, has_soak), trouble_warning(&asked.0, &asked.1, &asked.2))))
+            .await?;
         if let Some(rollout) = self.repeat(&state, by, &retry, &class).await? {
             return Ok(Response::new(v1::StartRolloutResponse { rollout: Some(rollout), warning }));
         }

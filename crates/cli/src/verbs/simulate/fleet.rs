@@ -39,7 +39,14 @@ pub(super) fn prepare(loaded: &mut Vec<Loaded>) -> Vec<String> {
                 let was_idle = pool.cloud.as_mut().is_some_and(|cloud| std::mem::take(&mut cloud.forecast_only));
                 (true, was_idle.then(|| format!("{name} buys in the replay, although it has `forecastOnly`")))
             }
-            Spec::Policy(_) | Spec::Class(_) | Spec::Window(_) | Spec::Store(_) => (true, None),
+            Spec::Class(class) => (
+                true,
+                class
+                    .sleep
+                    .is_some()
+                    .then(|| format!("{name} has `sleep`: its tenants count with `sleepShare`, and no request wakes them")),
+            ),
+            Spec::Policy(_) | Spec::Window(_) | Spec::Store(_) => (true, None),
         };
         notes.extend(note);
         is_kept

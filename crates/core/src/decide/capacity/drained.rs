@@ -11,6 +11,7 @@ use crate::ledger::Ledger;
 use crate::model::migration::{AbortCause, Side};
 use crate::model::plan::RebalancerMode;
 use crate::model::shared_storage::Way;
+use crate::model::sleep::Tally;
 use crate::model::{EventKind, FeatureLevel, Millis, Name, Phase, Share, Tenant, TenantId, TenantSpec, Timestamp};
 use crate::rules::conflict::held_by_trouble;
 use crate::rules::group::{Trial, as_one_tenant, groups_of, may_have_companions};
@@ -114,6 +115,7 @@ impl WorkingCopy {
             }
             if let Ok(placement) = schedule::place(&mut cache, &ledger, &residents, &tenant.spec) {
                 ledger.add(&tenant.spec, Share::Full, placement.cluster, placement.shard);
+                state.shift_share(&mut ledger, tenant, placement.cluster, Tally::plus);
                 continue;
             }
             let neighbours = tenants.iter().filter(|other| !seen.contains(&other.id));

@@ -1,10 +1,12 @@
-//! When tenants fall asleep and wake.
+//! When tenants fall asleep and wake, and when spares are too old.
 
 use super::{epoch, present, wanted};
 use crate::model::intent::TenantIntent;
 use crate::model::migration::GateState;
 use crate::model::sleep::{Activity, Decided, Order};
+use crate::model::spare::Spare;
 use crate::model::{Millis, ObservedPhase, Role, Timestamp};
+use crate::reconcile::round::next_step;
 use crate::reconcile::sleep::{Sleeper, UseSeen, WAKING_AT_ONCE, wake_in_turn};
 use crate::reconcile::step::step;
 use crate::reconcile::{Action, ClassMark, Condition, NamespaceSeen, Part, PartSeen, TenantSeen, VolumeSeen, observed_phase};
@@ -208,4 +210,17 @@ fn a_command_personalises_a_tenant_when_its_workloads_are_ready_and_after_its_ro
     assert_eq!(step(&wanted, &seen).actions, [Action::Put(Part::Routes), Action::Personalise]);
     seen.parts.insert(Part::Workloads, PartSeen::Waits(String::new()));
     assert_eq!(step(&wanted, &seen).actions, [Action::Put(Part::Routes)]);
+}
+
+#[test]
+fn a_spare_that_is_older_than_its_secrets_or_settings_is_blocked_until_it_is_taken() {
+    let Case { mut wanted, seen: fresh, .. } = Case::new(false);
+    let mut rotated = fresh.clone();
+    rotated.parts.insert(Part::Secrets, PartSeen::Differs);
+    let unread = TenantSeen { is_version_unproven: true, warning: Some("no pod has read it".to_owned()), ..fresh.clone() };
+    for is_taken in [false, true] {
+        wanted.spare = Some(Spare { first_name: wanted.name.clone(), is_taken });
+        let blocked = [&fresh, &rotated, &unread].map(|seen| matches!(next_step(&wanted, seen).condition, Condition::Blocked(_)));
+        assert_eq!(blocked, [false, !is_taken, !is_taken]);
+    }
 }

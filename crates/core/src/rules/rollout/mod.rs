@@ -6,7 +6,8 @@
 //!
 //! Requires [`crate::model::FeatureLevel::ROLLOUTS`]. Modules in reading order: `health` (what a tenant can show), `versions`, `failed`
 //! (versions that have failed), `restored` (tenants whose version a restore has lost), `candidates` and `select` (the choice of members),
-//! `start`, `reports`, `progress` (counts), `evidence` (what proves a version), `sleepers`, `next` (the leader's next steps, such as the next cohort).
+//! `start`, `reports`, `progress` (counts), `evidence` (what proves a version), `sleepers`, `unstarted`
+//! (tenants that would skip a version), `next` (the leader's next steps, such as the next cohort).
 
 mod health;
 mod versions;
@@ -20,6 +21,7 @@ mod progress;
 mod evidence;
 mod backups;
 mod sleepers;
+mod unstarted;
 mod next;
 
 pub(crate) use backups::{Prepared, prepared};
@@ -31,6 +33,7 @@ pub use next::{Delay, MAX_CHANGING_PER_CLUSTER, delay, move_wait};
 pub use progress::{Counts, Progress};
 pub use restored::{Diverged, diverged_from, left_by_restore};
 pub use select::{MAX_LISTED, MAX_MEMBERS, select, select_undo, select_with_retry};
+pub use unstarted::{awaited_start, never_started};
 pub use versions::later_versions;
 
 pub(crate) use failed::{failed_versions, is_broken};
@@ -39,5 +42,5 @@ pub(crate) use next::{Silences, holds_repair_back, holds_rollout_back, next_step
 pub(crate) use progress::soaking_members;
 pub(crate) use reports::{member_becoming_idle, member_becoming_ready, proves_version};
 pub(crate) use select::spec_with;
-pub(crate) use sleepers::stays_asleep;
+pub(crate) use sleepers::{is_kept_awake, keeps_awake, stays_asleep};
 pub(crate) use start::{check_keeps_rollout, check_no_rollout, check_rollout_control, check_rollout_start, check_rollout_stop};

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use super::evidence::TIME_TO_PROVE;
 use super::select::spec_with;
 use super::sleepers::{held_sleepers, once_awake, stays_asleep};
+use super::unstarted::{Wakes, must_start};
 use super::versions::fingerprint;
 use super::{
     Evidence, Prepared, Progress, evidence, is_broken, is_stopped_by_move, is_troubled, prepared, reports_readiness, silent_cluster,
@@ -230,7 +231,7 @@ fn change_members(state: &State, rollout: &Rollout, held: &[TenantId], now: Time
         MemberStatus::Ready { since } => is_taken_over(member, since) && now < since.after(rollout.options.soak),
         MemberStatus::Waiting | MemberStatus::Unverified | MemberStatus::Failed { .. } | MemberStatus::Skipped(_) => false,
     });
-    let (mut steps, mut moving) = (Vec::new(), 0);
+    let (mut steps, mut moving, mut wakes) = (Vec::new(), 0, Wakes::default());
     for (id, member) in waiting {
         let has_turn = |place: Option<(ClusterId, _)>| {
             let is_free = |cluster| busy.get(&cluster).is_none_or(|busy| *busy < MAX_CHANGING_PER_CLUSTER);
@@ -249,17 +250,21 @@ fn change_members(state: &State, rollout: &Rollout, held: &[TenantId], now: Time
             Some(Delay::Moves) => moving += 1,
             None if has_turn(place) && (!is_on_trial || rollout.is_undo || was_broken(id)) => {
                 is_on_trial |= was_broken(id) && !stays_asleep(state, rollout, id);
+                let starts_first = must_start(state, rollout, &tenant, now);
                 steps.extend(match (change(state, rollout, member, &tenant), prepared(state, rollout, &tenant, now)) {
                     (step @ RolloutStep::Skip(..), _) if state.restore_of(id).is_none() => Some(step),
+                    _ if starts_first => wakes.wake(state, &tenant),
                     (step, Ok(Prepared::Yes(_))) if reports_readiness(state, &tenant) && !was_broken(id) => {
-                        once_awake(state, rollout, id, step)
+                        once_awake(state, rollout, &tenant, step)
                     }
                     (step, Ok(Prepared::Yes(_))) => Some(step),
                     (_, Ok(Prepared::Needs(_))) => Some(RolloutStep::Backup(id)),
                     (_, Ok(Prepared::Waits)) => None,
                     (_, Err(why)) => Some(RolloutStep::Skip(id, Skip::Refused(why))),
                 });
-                if let Some(place) = place.filter(|_| reports_readiness(state, &tenant) && !stays_asleep(state, rollout, id)) {
+                if let Some(place) =
+                    place.filter(|_| starts_first || reports_readiness(state, &tenant) && !stays_asleep(state, rollout, id))
+                {
                     *busy.entry(place.0).or_default() += 1;
                     only_shard = rollout.options.shard_by_shard.then_some(place);
                 }

@@ -227,7 +227,9 @@ impl<'a, F: FnMut(&TenantSpec) -> Option<String>> Selection<'a, F> {
         if let Some(why) = (self.refusal)(&spec) {
             return Err(Skip::Values(one_line(&why, MAX_WHY_BYTES)));
         }
-        self.ledger.recount(Some(tenant), Some(&Tenant { spec, ..tenant.clone() }));
+        let after = Tenant { spec, ..tenant.clone() };
+        self.ledger.recount(Some(tenant), Some(&after));
+        self.state.recount_share(&mut self.ledger, tenant, &after);
         Ok(())
     }
 }

@@ -4,10 +4,13 @@
 //! stops never reaches them. They then get the version without waking, and start with it.
 //!
 //! A sleeper that is needed as evidence first starts with its present version. Its old pods then serve it if the new version fails.
+//!
+//! A sleeping tenant cannot show that the version keeps working. So a ready member gets an order to wake that carries the id of the roll-out,
+//! and that no report ends. Its agent keeps it awake until the cohort is over.
 
-use crate::model::TenantId;
-use crate::model::rollout::{MemberStatus, Rollout, RolloutStep};
+use crate::model::rollout::{MemberStatus, Rollout, RolloutState, RolloutStep};
 use crate::model::sleep::Order;
+use crate::model::{FeatureLevel, Millis, Tenant, TenantId};
 use crate::state::State;
 
 /// The first of several cohorts wakes sleepers until it has tried this many tenants. More could use up the room that a pool reserves for
@@ -31,9 +34,25 @@ pub(crate) fn stays_asleep(state: &State, rollout: &Rollout, id: TenantId) -> bo
     state.is_asleep(id) && has_released_sleepers(state, rollout)
 }
 
+/// Whether a roll-out keeps the members that become ready awake for their soak time.
+pub(crate) fn keeps_awake(state: &State, rollout: &Rollout) -> bool {
+    let soaks = rollout.state == RolloutState::Running && rollout.options.soak > Millis(0) && !has_released_sleepers(state, rollout);
+    soaks && state.level() >= FeatureLevel::ADMITTED_SHARES
+}
+
+/// Whether a tenant's open order is that of a roll-out which [`keeps_awake`].
+pub(crate) fn is_kept_awake(state: &State, id: TenantId) -> bool {
+    let Some((given, Order::Wake)) = state.sleep_of(id).and_then(|sleep| sleep.order) else { return false };
+    let is_ready =
+        |rollout: &Rollout| state.member_of(&rollout.class, id).is_some_and(|it| matches!(it.status, MemberStatus::Ready { .. }));
+    state.rollouts().any(|rollout| rollout.id == given && keeps_awake(state, rollout) && is_ready(rollout))
+}
+
 /// The step for a member whose turn has come: `change`, unless the member must wake first.
-pub(super) fn once_awake(state: &State, rollout: &Rollout, id: TenantId, change: RolloutStep) -> Option<RolloutStep> {
+pub(super) fn once_awake(state: &State, rollout: &Rollout, tenant: &Tenant, change: RolloutStep) -> Option<RolloutStep> {
+    let id = tenant.id;
     match state.sleep_of(id) {
+        _ if state.failed_version(&tenant.spec.class, &tenant.spec.version).is_some() => Some(change),
         // A blocked tenant may be unable to start with its present version.
         _ if stays_asleep(state, rollout, id) || rollout.is_undo || state.is_blocked(id) => Some(change),
         Some(sleep) if matches!(sleep.order, Some((_, Order::Wake))) => None,

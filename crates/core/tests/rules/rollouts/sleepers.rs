@@ -1,9 +1,11 @@
 //! Roll-outs to tenants that sleep, and to classes with spares.
 
 use super::*;
-use crate::common::sleep::put_spares;
+use crate::common::sleep::{put_share, put_sleep, put_spares};
+use roadstead_core::model::Desired;
 use roadstead_core::model::sleep::{Activity, Order};
 use roadstead_core::model::spare::Per;
+use roadstead_core::rules::rollout::never_started;
 
 /// Of these tenants, only the first `awake` are awake.
 fn sleepy_fleet(tenants: usize, awake: usize) -> Fleet {
@@ -187,4 +189,84 @@ fn a_canary_whose_stop_is_slow_is_woken_to_end_the_doubt() {
     prove(&mut fleet);
     fleet.report_facts("t0", &[], Some((TroubleKind::Waits, "it is being stopped")));
     assert_eq!(woken(&fleet), ["t0"]);
+}
+
+#[test]
+fn a_canary_is_kept_awake_until_its_cohort_or_the_roll_out_ends() {
+    let mut fleet = sleepy_fleet(10, 1);
+    start(&mut fleet, "2", RolloutOptions { soak: Millis::from_secs(100), ..cohorts("10%,100%") });
+    prove(&mut fleet);
+    fleet.report_sleep("t0", Activity::Awake);
+    assert_eq!(woken(&fleet), ["t0"]);
+    let mut paused = fleet.clone();
+    paused.must(control(RolloutControl::Pause));
+    pass(&mut fleet, 100);
+    assert_eq!([paused.open_order("t0"), fleet.open_order("t0")], [None; 2]);
+}
+
+/// All tenants have version 2. Only `t0` is awake, and has started with it.
+fn after_first_rollout(tenants: usize) -> Fleet {
+    let mut fleet = sleepy_fleet(tenants, 1);
+    start(&mut fleet, "2", cohorts("100%"));
+    prove(&mut fleet);
+    fleet
+}
+
+/// Rolls a version out until `t0` has proved it.
+fn prove_next(fleet: &mut Fleet, version: &str) {
+    fleet.report_sleep("t0", Activity::Awake);
+    start(fleet, version, cohorts("100%"));
+    fleet.report_sleep("t0", Activity::Awake);
+    all_ready(fleet, version);
+}
+
+#[test]
+fn a_sleeper_starts_its_present_version_before_it_gets_the_next() {
+    let mut fleet = after_first_rollout(3);
+    prove_next(&mut fleet, "3");
+    assert_eq!(woken(&fleet), ["t1", "t2"]);
+    wake(&mut fleet);
+    assert_eq!(having(&fleet, "3"), ["t0"]);
+    report_ready(&mut fleet, "t1", "2");
+    pass(&mut fleet, 1);
+    assert_eq!(having(&fleet, "3"), ["t0", "t1"]);
+    all_ready(&mut fleet, "3");
+    pass(&mut fleet, RolloutOptions::default().ready_within.0 / 1000);
+    assert_eq!(having(&fleet, "3").len(), 3, "the next version may repair a start that never ends");
+}
+
+#[test]
+fn no_sleeper_is_woken_for_a_version_that_may_be_skipped_or_after_a_failure_or_an_undo() {
+    let mut skipping = after_first_rollout(3);
+    let (mut undone, mut failed) = (skipping.clone(), skipping.clone());
+    skipping.must(put_sleep("4", r#"{"after":"1m","skipVersions":true}"#));
+    undo(&mut undone);
+    failed.must(control(RolloutControl::Abort));
+    let none_returns = select_undo(&failed.state, failed.state.rollout_of("shop").expect("a roll-out"), |_| Some("no".to_owned()));
+    failed.must(Ask::Rollout(RolloutAsk::Start(Box::new(none_returns))));
+    for (mut fleet, version) in [(skipping, "4"), (undone, "3"), (failed, "3")] {
+        pass(&mut fleet, 1);
+        all_ready(&mut fleet, "1");
+        assert_eq!(never_started(&fleet.state, &name("shop"), version), []);
+        prove_next(&mut fleet, version);
+        assert_eq!((having(&fleet, version).len(), fleet.state.is_asleep(fleet.tenant("t1").id)), (3, true));
+    }
+}
+
+#[test]
+fn a_hibernated_tenant_that_would_skip_a_version_is_named() {
+    let mut fleet = after_first_rollout(2);
+    fleet.must(edit(&fleet, "t1", |spec| spec.desired = Desired::Hibernated));
+    assert_eq!(never_started(&fleet.state, &name("shop"), "3"), [fleet.tenant("t1")]);
+}
+
+#[test]
+fn sleepers_are_woken_for_their_present_version_only_as_far_as_their_cluster_has_room() {
+    let mut fleet = after_first_rollout(20);
+    fleet.must(put_share(20));
+    for cluster in ["c0", "c1"] {
+        fleet.must(Ask::Report(Box::new(report(cluster, Some(capacity(300)), Vec::new()))));
+    }
+    prove_next(&mut fleet, "3");
+    assert_eq!(woken(&fleet).len(), 5, "each cluster has room for three, and t0 is awake");
 }
