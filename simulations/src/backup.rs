@@ -1,13 +1,14 @@
 //! The backup store, and a simulated agent's backups and restores of tenants. [`next`] and [`Work::is_wanted`] decide what the agent does.
 //!
-//! A job takes several steps, so that faults can interrupt it. Passwords, secrets, expiry, verification and erasure are not modelled.
+//! A job takes several steps, so that faults can interrupt it. Passwords, secrets, verification and erasure are not modelled.
+//! Backups have a calendar of their own, in which a simulated second is a day. An expired backup is only marked.
 
 use std::collections::BTreeMap;
 use std::mem::discriminant;
 
 use roadstead_core::model::backup::{BackupCommand, BackupIntent, BackupReport, Cause, Consistency, News, Point, Repository, RestoreStage};
 use roadstead_core::model::intent::{ClusterIntent, Refill, TenantIntent};
-use roadstead_core::model::{Ask, Epoch, Revision, Shape, TenantId, Timestamp};
+use roadstead_core::model::{Ask, Epoch, Millis, Revision, TenantId, Timestamp};
 use roadstead_core::reconcile::backup::{Work, next};
 use roadstead_core::reconcile::{NamespaceSeen, Step, TenantSeen};
 
@@ -23,6 +24,36 @@ pub struct Backup {
     pub data: Data,
     /// Whether the backup has all volumes, and none of them was receiving data. Agents restore no other backups.
     pub is_intact: bool,
+    /// The right [`date`] of its start.
+    pub began: Timestamp,
+    /// How many backups its repository had before it.
+    pub number: usize,
+    /// `keep.hourly` of the policy under which it was made.
+    pub hourly: u32,
+    pub is_expired: bool,
+}
+
+/// How many milliseconds of the backups' calendar pass in a simulated one.
+pub const CALENDAR_SPEED: u64 = 86_400;
+/// How far a wrong clock is off: 100 days.
+const CLOCK_ERROR: Millis = Millis::from_secs(100 * 86_400);
+/// Clocks are wrong in these simulated milliseconds.
+const WRONG_CLOCKS: std::ops::Range<u64> = 12_000..15_000;
+
+/// The right date in the backups' calendar.
+#[must_use]
+pub fn date(now: Timestamp) -> Timestamp {
+    Timestamp(now.0 * CALENDAR_SPEED).after(CLOCK_ERROR)
+}
+
+/// What an agent's clock shows. It is ahead for some tenants, and behind for others. No rule can notice a clock that is behind from a
+/// repository's first backup on.
+fn agent_date(id: TenantId, has_backup: bool, now: Timestamp) -> Timestamp {
+    match id.0 % 3 {
+        0 if WRONG_CLOCKS.contains(&now.0) => date(now).after(CLOCK_ERROR),
+        1 if WRONG_CLOCKS.contains(&now.0) && has_backup => Timestamp(date(now).0 - CLOCK_ERROR.0),
+        _ => date(now),
+    }
 }
 
 /// What an agent keeps in memory about backups.
@@ -50,6 +81,8 @@ struct Job {
     seen: TenantSeen,
     repository: String,
     began: Timestamp,
+    /// The start by the agent's clock.
+    dated: Timestamp,
     /// Data that the job has read, but not yet committed to the store.
     upload: Option<Backup>,
     write_steps: usize,
@@ -90,7 +123,9 @@ impl Backups {
             return progress.unconfirmed.push(News::Repository(Repository { store: backup.store.name.clone(), name, copies: Vec::new() }));
         };
         let made = progress.unconfirmed.iter().find_map(|news| if let News::Made(_, point) = news { Some(point) } else { None });
-        progress.job = next(tenant, backup, made.or(backup.record.newest.as_ref()), (seen, step), now).map(|work| {
+        let newest = made.or(backup.record.newest.as_ref());
+        let dated = agent_date(tenant.id, newest.is_some(), now);
+        progress.job = next(tenant, backup, (newest, false), (seen, step), dated).map(|work| {
             let repository = repository.name.clone();
             Job {
                 work,
@@ -99,10 +134,15 @@ impl Backups {
                 seen: seen.clone(),
                 repository,
                 began: now,
+                dated,
                 upload: None,
                 write_steps: 0,
             }
         });
+    }
+
+    pub fn intents(&self) -> impl Iterator<Item = &BackupIntent> {
+        self.intents.values()
     }
 
     #[must_use]
@@ -181,8 +221,11 @@ impl Job {
     fn save(&mut self, cause: Cause, consistency: Consistency, around: &mut Surroundings<'_>) -> Result<Option<Point>, &'static str> {
         if let Some(upload) = self.upload.take() {
             let class = (self.tenant.class.clone(), self.tenant.version.clone());
-            let point = Point { shape: Shape::V1, revision: self.backup.revision, time: self.began, bytes: 1, consistency, cause, class };
-            around.store.entry(self.repository.clone()).or_default().insert(point.clone(), upload);
+            let mut point = Point { counter: 0, revision: self.backup.revision, time: self.dated, bytes: 1, consistency, cause, class };
+            let repository = around.store.entry(self.repository.clone()).or_default();
+            point.follow(repository.keys().filter(|_| self.backup.has_counters));
+            let number = repository.len();
+            repository.insert(point.clone(), Backup { number, ..upload });
             return Ok(Some(point));
         }
         let namespace = around.cluster.namespaces.get(&self.tenant.id);
@@ -192,7 +235,8 @@ impl Job {
         if !is_intact && cause != Cause::Replaced {
             return Err("a volume is missing or incomplete");
         }
-        self.upload = Some(Backup { data, is_intact });
+        let hourly = self.backup.policy.as_ref().map_or(0, |policy| policy.keep.hourly);
+        self.upload = Some(Backup { data, is_intact, began: date(self.began), number: 0, hourly, is_expired: false });
         Ok(None)
     }
 

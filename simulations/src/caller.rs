@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 
 use roadstead_consensus::interface::Answer;
 use roadstead_consensus::member::{MemberId, MemberInfo};
-use roadstead_core::model::backup::BackupCommand;
+use roadstead_core::model::backup::{BackupCommand, BackupPolicy, Keep};
 use roadstead_core::model::capacity::CapacityAsk;
 use roadstead_core::model::intent::ClusterIntent;
 use roadstead_core::model::migration::{Control, MoveOptions, Stage};
@@ -18,8 +18,9 @@ use roadstead_core::model::{
 use roadstead_core::state::State;
 
 use crate::agent::Agent;
-use crate::backup::BackupIntents;
+use crate::backup::{BackupIntents, CALENDAR_SPEED};
 use crate::fleet;
+use crate::focus::Focus;
 use crate::network::Micros;
 use crate::profile::Profile;
 use crate::rng::Rng;
@@ -202,6 +203,10 @@ impl Caller {
                 let mut spec = Box::new(tenant(&register, number, "small", value));
                 if rng.percent(profile.hibernate_percent) {
                     spec.desired = Desired::Hibernated;
+                }
+                if profile.focus == Some(Focus::Backups) && value.is_multiple_of(2) {
+                    let (every, keep) = (Millis(2_000 * CALENDAR_SPEED), Keep { hourly: 0, daily: 0, weekly: 0 });
+                    spec.backup = Some(Box::new(BackupPolicy { verify: None, store: fleet::name("vault"), every, keep }));
                 }
                 return (Task::Request(Ask::UpdateTenant { spec, expected: None }), Some((register, Some(value))));
             }

@@ -63,12 +63,15 @@ pub fn set_up(profile: &Profile, rng: &mut Rng, last_value: &mut u64) -> Vec<Tas
     asks.push(put_pool(policy, FULL_SHARE));
     asks.push(Ask::PutPolicy { spec: Box::new(self::policy(profile)), expected: None });
     let backup = (profile.focus == Some(Focus::Backups)).then(|| {
-        let (every, keep) = (Millis(rng.between(2_000, 10_000)), Keep { hourly: 24, daily: 14, weekly: 0 });
+        let (every, keep) = (Millis(rng.between(2_000, 10_000) * crate::backup::CALENDAR_SPEED), Keep { hourly: 2, daily: 0, weekly: 0 });
         BackupPolicy { verify: None, store: name("vault"), every, keep }
     });
     asks.extend(backup.as_ref().map(|policy| put_store(policy.store.clone())));
     for (class, cpu, volumes) in [("small", 100, &["data"][..]), ("large", 300, &["data", "logs"])] {
-        asks.push(Ask::PutClass { class: Box::new(ClassVersion { backup: backup.clone(), ..self::class(class, cpu, volumes) }) });
+        // Clients and restores change the class, and with it the policy.
+        let backup =
+            backup.clone().map(|it| if class == "large" { BackupPolicy { keep: Keep { hourly: 1, ..it.keep }, ..it } } else { it });
+        asks.push(Ask::PutClass { class: Box::new(ClassVersion { backup, ..self::class(class, cpu, volumes) }) });
     }
     for number in 0..profile.clusters {
         let spec = Box::new(cluster(number, rng.between(6, 14) as u32));

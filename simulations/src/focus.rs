@@ -103,6 +103,8 @@ pub struct FocusStats {
     pub aborted_restores: u64,
     /// Volumes with data that restores overwrote.
     pub overwritten_volumes: u64,
+    /// Backups that expired.
+    pub expired_backups: u64,
     /// Spares that callers took.
     pub taken_spares: u64,
     /// Sleepers that were switched to another cluster.
@@ -133,6 +135,7 @@ impl FocusStats {
             restored_elsewhere,
             aborted_restores,
             overwritten_volumes,
+            expired_backups,
             taken_spares,
             moved_sleepers,
             updated_sleepers,
@@ -155,6 +158,7 @@ impl FocusStats {
         self.restored_elsewhere += restored_elsewhere;
         self.aborted_restores += aborted_restores;
         self.overwritten_volumes += overwritten_volumes;
+        self.expired_backups += expired_backups;
         self.taken_spares += taken_spares;
         self.moved_sleepers += moved_sleepers;
         self.updated_sleepers += updated_sleepers;

@@ -72,7 +72,9 @@ impl PlantedFault {
                 Focus::Rollouts.adjust(profile);
                 none
             }
-            Self::SkipSave | Self::ReportWriteTooEarly => {
+            Self::SkipSave
+            | Self::ReportWriteTooEarly
+            | Self::InCore(Fault::OrderBackupsByClock | Fault::ExpireByClusterClock | Fault::ShortenWithoutOrder) => {
                 Focus::Backups.adjust(profile);
                 none
             }

@@ -90,6 +90,7 @@ fn restores_of_tenants_end_in_every_way_and_destroy_no_data() {
     assert_eq!(summary.first.and_then(|first| first.violation), None);
     let FocusStats { restored_in_place, restored_elsewhere, aborted_restores, overwritten_volumes, .. } = summary.stats.focused;
     assert!(restored_in_place.min(aborted_restores).min(overwritten_volumes) > BACKUP_SEEDS, "{:?}", summary.stats);
+    assert!(summary.stats.focused.expired_backups > 0, "{:?}", summary.stats);
     assert!(restored_elsewhere.min(summary.stats.restores).min(summary.stats.moves) > 0, "{:?}", summary.stats);
 }
 
@@ -106,6 +107,21 @@ fn a_purge_ends_after_the_service_has_forgotten_a_half_written_restore() {
 #[test]
 fn a_restore_that_overwrites_unsaved_data_is_found() {
     assert_found_by(PlantedFault::SkipSave, "no backup has its writes");
+}
+
+#[test]
+fn a_backup_that_outranks_a_later_one_is_found() {
+    assert_found_by(PlantedFault::InCore(Fault::OrderBackupsByClock), "outranks the later backup");
+}
+
+#[test]
+fn a_wrong_clock_that_expires_backups_is_found() {
+    assert_found_by(PlantedFault::InCore(Fault::ExpireByClusterClock), "the wrong date");
+}
+
+#[test]
+fn a_client_that_shortens_the_life_of_backups_is_found() {
+    assert_found_by(PlantedFault::InCore(Fault::ShortenWithoutOrder), "expires early");
 }
 
 #[test]

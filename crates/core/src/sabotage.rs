@@ -41,6 +41,12 @@ pub enum Fault {
     OverlapPlans,
     /// A failover gives up data although the operator has not accepted the loss.
     LoseDataUnasked,
+    /// A backup does not outrank an earlier one that has a later time.
+    OrderBackupsByClock,
+    /// A backup that is dated in the future lets others expire.
+    ExpireByClusterClock,
+    /// A client's change of the policy applies to existing backups.
+    ShortenWithoutOrder,
     /// A plan lifts a cordon that an operator has set meanwhile.
     LiftAnyCordon,
     /// A plan that empties a cluster does not list the tenants that arrived after it was made.

@@ -75,6 +75,10 @@ impl Change {
             }
             (Spec::Window(spec), _) => Object::Window(v1::MaintenanceWindow { name, spec: Some(spec.into()), ..Default::default() }),
             (Spec::Store(spec), _) => Object::Store(v1::BackupStore { name, spec: Some(spec.into()), revision: None }),
+            (Spec::Class(spec), Some(Object::Class(stored))) => {
+                let backup = spec.backup.as_ref().map(|policy| policy.beside(stored.backup.as_ref()));
+                Object::Class(Box::new(v1::Class { backup, ..spec.to_wire(&name) }))
+            }
             (Spec::Class(spec), _) => Object::Class(Box::new(spec.to_wire(&name))),
             (Spec::Cluster(spec), current) => {
                 let current = match current {

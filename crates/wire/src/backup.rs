@@ -135,7 +135,7 @@ pub(crate) fn wire_policy(BackupPolicy { store, every, keep, verify }: &BackupPo
 
 pub fn point(check: &mut Check, at: At<'_>, wire: &v1::Backup) -> Option<Point> {
     Some(Point {
-        shape: Shape::V1,
+        counter: wire.counter,
         revision: check.revision(at.field("revision"), &wire.revision.unwrap_or_default())?,
         time: check.timestamp(at.field("time"), &wire.time.unwrap_or_default())?,
         bytes: wire.size_bytes,
@@ -155,6 +155,7 @@ pub fn wire_point(point: &Point) -> v1::Backup {
         cause: number(&CAUSES, point.cause),
         class: point.class.0.to_string(),
         version: point.class.1.clone(),
+        counter: point.counter,
     }
 }
 
@@ -209,6 +210,8 @@ pub(crate) fn wire_status(record: &Backups, locked_out: &[PublicKey]) -> v1::Bac
         verified: record.extras.verified.clone().map(wire_verification),
         erasure: record.extras.erasure.clone().map(wire_erasure),
         lost_in: Vec::new(),
+        held_until: None,
+        kept_policy: None,
         earlier: record.extras.earlier.clone(),
         origin: record.extras.origin.map(|origin| if let Origin::CloneOf(id) = origin { id.to_string() } else { String::new() }),
         locked_out: locked_out.iter().map(|key| key.0.to_vec().into()).collect(),

@@ -28,6 +28,7 @@ pub fn wire_intent(intent: &BackupIntent, spec: v1::TenantSpec) -> v1::BackupInt
         pinned_below: Some(wire_revision(intent.record.pinned_below)),
         spec: Some(spec),
         verify_requested: Some(wire_revision(intent.record.extras.verify_requested)),
+        has_counters: intent.has_counters,
     }
 }
 
@@ -71,6 +72,7 @@ pub fn intent(wire: &v1::BackupIntent) -> Option<BackupIntent> {
         policy: check.optional(at, wire.policy.as_ref(), policy)?,
         revision: revision(&wire.revision?)?,
         locked_out: status.locked_out.iter().filter_map(|key| public_key(check, at, key)).collect(),
+        has_counters: wire.has_counters,
     })
 }
 

@@ -191,6 +191,8 @@ pub fn wire_in(state: &State, tenant: &Tenant) -> v1::Tenant {
     }
     status.backup = state.backups_of(tenant.id).map(|record| v1::BackupStatus {
         lost_in: state.may_have_orphan_of(tenant.id).map(|cluster| cluster.spec.name.to_string()).collect(),
+        held_until: state.backup_hold(tenant.id).map(|hold| wire_timestamp(state.wall_clock(hold.until))),
+        kept_policy: state.kept_policy(&tenant.spec).map(backup::wire_policy),
         ..backup::wire_status(record, &locked_out(state, tenant))
     });
     if status.trouble.is_none() {
@@ -216,7 +218,8 @@ pub fn backup_trouble(state: &State, tenant: &Tenant) -> Option<Trouble> {
 #[must_use]
 pub fn wire_backup_intent(state: &State, id: TenantId, cluster: ClusterId) -> Option<v1::BackupIntent> {
     let tenant = state.backups_of(id).and_then(|_| state.tenant_by_id(id))?;
-    Some(crate::backup_agents::wire_intent(&roadstead_core::rules::backup::intent(state, &tenant, cluster)?, wire_spec(&tenant.spec)))
+    let intent = roadstead_core::rules::backup::intent(state, &tenant, cluster)?.checked_at(backup::wall_time());
+    Some(crate::backup_agents::wire_intent(&intent, wire_spec(&tenant.spec)))
 }
 
 /// The warning for a tenant that shares a hostname with another owner. It does not name the other tenant, which the caller may not see.

@@ -1,12 +1,13 @@
 //! Checks the answers of replicas, and sends them to the callers.
 
 use roadstead_consensus::interface::{Answer, Ticket};
-use roadstead_core::model::{Incarnation, Outcome, Revision};
+use roadstead_core::model::{Incarnation, Outcome, Revision, Timestamp};
 use roadstead_core::rules::{backup, intent};
 use roadstead_core::state::State;
 
 use super::World;
 use super::events::{AgentEvent, CallerEvent, Event, MachineEvent};
+use crate::backup::date;
 use crate::caller::{Kind, ReadResult, ReadTarget, Reply, Task};
 use crate::history::needs_entry;
 use crate::network::{CALLERS, Micros};
@@ -65,7 +66,7 @@ impl World {
     pub(super) fn answer_read(&mut self, machine: usize, ticket: Ticket) {
         let (Some(replica), Some(attempt)) = (&self.machines[machine].replica, self.attempts.get(&ticket)) else { return };
         let (state, Task::Read(target)) = (replica.state(), &attempt.task) else { return };
-        let reply = Reply::Read(state.revision(), read(state, target));
+        let reply = Reply::Read(state.revision(), read(state, target, date(Timestamp(self.now / 1000))));
         self.reply(machine, ticket, reply);
     }
 
@@ -109,13 +110,15 @@ impl World {
     }
 }
 
-fn read(state: &State, target: &ReadTarget) -> ReadResult {
+fn read(state: &State, target: &ReadTarget, today: Timestamp) -> ReadResult {
     match target {
         ReadTarget::Tenant(name) => ReadResult::Tenant(state.tenant(name.as_str()).map(|tenant| tenant.spec.values.to_string())),
         ReadTarget::Intent { cluster, .. } => ReadResult::Intent(state.cluster(cluster.as_str()).map(|cluster| {
             let intent = intent::for_cluster(state, cluster.id);
             let backed_up = intent.tenants.iter().map(|tenant| tenant.id).filter(|id| state.backups_of(*id).is_some());
-            let backups = backed_up.filter_map(|id| Some((id, backup::intent(state, &state.tenant_by_id(id)?, cluster.id)?))).collect();
+            let backups = backed_up
+                .filter_map(|id| Some((id, backup::intent(state, &state.tenant_by_id(id)?, cluster.id)?.checked_at(today))))
+                .collect();
             (intent, backups)
         })),
     }

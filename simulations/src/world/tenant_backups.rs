@@ -1,12 +1,12 @@
 //! Runs about backups of tenants: the operator's requests, and the steps of the agents' jobs.
 
 use roadstead_core::model::backup::{BackupCommand, FINDS_OWN_VOLUMES};
-use roadstead_core::model::{Ask, Phase, Tenant};
+use roadstead_core::model::{Ask, Phase, Tenant, Timestamp};
 use roadstead_core::state::State;
 
 use super::World;
-use crate::backup::Surroundings;
-use crate::backup_checks::check_overwrite;
+use crate::backup::{Surroundings, date};
+use crate::backup_checks::{check_expiry, check_overwrite};
 use crate::caller::Kind;
 use crate::cluster::{Cluster, Namespace};
 
@@ -57,8 +57,13 @@ impl World {
         Some(BackupCommand::Restore(tenant.spec.name.clone(), self.focused.rng.pick(&intact)?.0.clone()))
     }
 
-    /// Advances an agent's jobs, and checks what they overwrite.
+    /// Advances an agent's jobs, and checks what they overwrite and what expires.
     pub(super) fn advance_backups(&mut self, caller: usize) -> Result<(), String> {
+        if let Kind::Agent(agent) = &self.callers[caller].kind {
+            for intent in agent.backups.intents() {
+                self.stats.focused.expired_backups += check_expiry(intent, &mut self.focused.store, date(Timestamp(self.now / 1000)))?;
+            }
+        }
         for (id, work) in self.agent(caller).map(|agent| agent.backups.jobs()).unwrap_or_default() {
             let Kind::Agent(agent) = &mut self.callers[caller].kind else { break };
             let (cluster, store, rng) = (&mut self.clusters[agent.cluster], &mut self.focused.store, &mut self.focused.rng);

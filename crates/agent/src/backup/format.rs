@@ -7,7 +7,7 @@ use prost::Message;
 use roadstead_api::v1;
 use roadstead_class::namespace_of;
 use roadstead_core::model::backup::{Cause, Consistency, Point};
-use roadstead_core::model::{Epoch, Incarnation, Name, Revision, Shape, Timestamp};
+use roadstead_core::model::{Epoch, Incarnation, Name, Revision, Timestamp};
 use roadstead_wire::values::tenant_id;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -65,7 +65,7 @@ pub(super) struct Manifest {
     pub(super) declared: Declared,
     pub(super) contents: Contents,
     pub(super) files: BTreeMap<String, Files>,
-    /// Its [`backup_tag`].
+    /// Its [`backup_tag`], which earlier agents read.
     #[serde(default)]
     pub(super) tag: String,
 }
@@ -113,7 +113,8 @@ pub(super) fn backup_tag(point: &Point) -> String {
 /// The tags of a manifest's snapshot. With them, one command lists all backups.
 pub(super) fn manifest_tags(point: &Point) -> String {
     let Point { bytes, consistency, cause, class: (class, version), .. } = point;
-    format!("{},bytes={bytes},consistency={consistency:?},cause={cause:?},class={class}@{version}", backup_tag(point))
+    let counter = if point.counter > 0 { format!(",counter={}", point.counter) } else { String::new() };
+    format!("{},bytes={bytes},consistency={consistency:?},cause={cause:?},class={class}@{version}{counter}", backup_tag(point))
 }
 
 impl Snapshot {
@@ -136,7 +137,7 @@ impl Snapshot {
     pub(super) fn point(&self) -> Option<Point> {
         let ((revision, time), (class, version)) = (self.backup()?, self.tag("class")?.split_once('@')?);
         Some(Point {
-            shape: Shape::V1,
+            counter: self.tag("counter").and_then(|it| it.parse().ok()).unwrap_or_default(),
             revision,
             time,
             bytes: self.tag("bytes")?.parse().ok()?,
@@ -163,7 +164,7 @@ mod tests {
 
         #[test]
         fn stored_tags_are_read_and_written_unchanged(
-            tags in r"backup=[0-9](\.[1-9][0-9]{0,18}){2},bytes=[1-9],consistency=(Live|Stopped|Snapshot|Hook),cause=(Scheduled|Requested|Replaced),class=shop@[0-9.+_-]{1,9}",
+            tags in r"backup=[0-9](\.[1-9][0-9]{0,18}){2},bytes=[1-9],consistency=(Live|Stopped|Snapshot|Hook),cause=(Scheduled|Requested|Replaced),class=shop@[0-9.+_-]{1,9}(,counter=[1-9][0-9]{0,18})?",
         ) {
             let point = read(&tags).unwrap();
             prop_assert_eq!(manifest_tags(&point), tags);

@@ -40,8 +40,6 @@ pub enum Job {
     },
     /// Returns the manifest with this tag.
     Manifest(String),
-    /// Returns the manifest that was written last.
-    LastManifest,
     /// Restores this snapshot into a new folder of a scratch volume, and reads the files again.
     Verify(String),
     /// Deletes all data, and gives the repository a password that is kept nowhere.
@@ -90,11 +88,6 @@ impl Job {
             Self::Save { volume, tag, is_in_use, previous } => return Ok(json!(save(restic, volume, tag, *is_in_use, *previous).await?)),
             Self::TryLock => drop(restic.run_locking(&["snapshots"], &[]).await?),
             Self::Manifest(tag) => return Ok(serde_json::from_slice(&manifest(restic, tag).await?)?),
-            Self::LastManifest => {
-                return Ok(serde_json::from_slice(
-                    &restic.run(&["dump", "--no-lock", "--host", MANIFEST, "latest", MANIFEST], &[]).await?,
-                )?);
-            }
             Self::Verify(snapshot) => {
                 let folder = &restic.folder.join("trial");
                 fs::create_dir_all(folder)?;

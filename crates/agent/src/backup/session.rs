@@ -50,13 +50,11 @@ pub trait TenantData: Send {
 pub(crate) struct Session {
     data: Box<dyn TenantData>,
     repository: Repository,
-    /// The manifest that [`Self::is_last`] has read.
-    last: Option<Manifest>,
 }
 
 impl Session {
     pub(crate) fn new(data: Box<dyn TenantData>, repository: Repository) -> Self {
-        Self { data, repository, last: None }
+        Self { data, repository }
     }
 
     async fn run<T: DeserializeOwned>(&mut self, volume: Option<&str>, job: Job) -> Result<T, Failed> {
@@ -71,7 +69,9 @@ impl Session {
         }
         point.consistency = self.data.hold(point.consistency).await?;
         let is_in_use = matches!(point.consistency, Consistency::Live | Consistency::Hook);
-        let previous = known.newest.as_ref().filter(|_| point.cause != Cause::Replaced).map(|newest| newest.time);
+        // After a clock was set back, the times of files prove nothing.
+        let previous =
+            known.newest.as_ref().filter(|newest| point.cause != Cause::Replaced && newest.time < point.time).map(|newest| newest.time);
         for volume in contents.volumes.keys() {
             let job = Job::Save { volume: volume.clone(), tag: backup_tag(point), is_in_use, previous };
             let saved = if self.data.is_blank(volume) { Files::default() } else { self.run(Some(volume), job).await? };
@@ -88,10 +88,14 @@ impl Session {
         Ok(manifest.contents.left_out)
     }
 
+    pub(crate) async fn list(&mut self) -> Result<Vec<Point>, Failed> {
+        let all: Vec<Snapshot> = self.run(None, Job::List { may_create: false }).await?;
+        Ok(all.iter().filter_map(Snapshot::point).collect())
+    }
+
     /// The last backup of data with which the tenant went on.
     pub(crate) async fn newest(&mut self) -> Result<Option<Point>, Failed> {
-        let all: Vec<Snapshot> = self.run(None, Job::List { may_create: false }).await?;
-        Ok(all.iter().filter_map(Snapshot::point).filter(|point| point.cause != Cause::Replaced).max())
+        Ok(self.list().await?.into_iter().filter(|point| point.cause != Cause::Replaced).max())
     }
 
     /// Fails if the newest backup is from a later place of the tenant. A backup of the outdated data would hide it.
@@ -109,6 +113,9 @@ impl Session {
 
     /// Deletes what has expired now that `newest` exists.
     pub(crate) async fn prune(&mut self, newest: &Point, keep: Keep, pinned_below: Revision) -> Result<(), Failed> {
+        if newest.revision < pinned_below {
+            return Ok(());
+        }
         let snapshots: Vec<Snapshot> = self.run(None, Job::List { may_create: false }).await?;
         let all: Vec<Point> = snapshots.iter().filter_map(Snapshot::point).collect();
         let key = |point: &Point| (point.revision, point.time);
@@ -170,12 +177,6 @@ impl Session {
         if is_own { Ok(()) } else { Err(Failed::Refused("another agent of its cluster writes the backup".to_owned())) }
     }
 
-    /// Whether no backup was made after this one. It then costs no further run of restic to write it.
-    pub(crate) async fn is_last(&mut self, point: &Point) -> bool {
-        self.last = self.run::<Manifest>(None, Job::LastManifest).await.ok().filter(|last| last.tag == backup_tag(point));
-        self.last.is_some()
-    }
-
     /// Restores a backup into scratch volumes, and compares the files with their hashes. Without such volumes, only reads it.
     pub(crate) async fn verify(&mut self, point: &Point) -> Result<(), Failed> {
         let mut files = self.manifest(point).await?.files;
@@ -194,9 +195,6 @@ impl Session {
     }
 
     async fn manifest(&mut self, point: &Point) -> Result<Manifest, Failed> {
-        match self.last.take() {
-            Some(last) => last.intact(),
-            None => self.run::<Manifest>(None, Job::Manifest(backup_tag(point))).await?.intact(),
-        }
+        self.run::<Manifest>(None, Job::Manifest(backup_tag(point))).await?.intact()
     }
 }

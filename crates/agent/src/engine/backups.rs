@@ -6,13 +6,13 @@ mod task;
 
 use std::borrow::Cow;
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem::{discriminant, take};
 use std::time::Duration;
 
 use prost::Message;
 use roadstead_api::v1;
-use roadstead_core::model::backup::{BackupIntent, Cause, News, Repository, RestoreStage};
+use roadstead_core::model::backup::{BackupIntent, Cause, Consistency, News, Repository, RestoreStage};
 use roadstead_core::model::intent::TenantIntent;
 use roadstead_core::model::{Epoch, Revision, TenantId, Timestamp};
 use roadstead_core::reconcile::backup::{RESTORES_AT_ONCE, Work, failed_stop, next};
@@ -45,6 +45,8 @@ type Update = (TenantId, tokio::task::Id, Vec<News>);
 pub(super) struct Backups {
     tenants: BTreeMap<TenantId, Known>,
     updates: (mpsc::UnboundedSender<Update>, mpsc::UnboundedReceiver<Update>),
+    /// The sleepers that have woken since their last backup. The placement service may not have noticed it.
+    woken: BTreeSet<TenantId>,
     has_turn: bool,
     /// Whether [`Self::active`] has changed.
     has_changed: bool,
@@ -65,6 +67,8 @@ struct Known {
     stop_due: Option<(Revision, Timestamp)>,
     /// When a restore has written the volumes.
     restored: Option<Instant>,
+    /// Whether this agent has seen the end of the last backup. An earlier agent or an ended task may have made one without reporting it.
+    knows_last: bool,
 }
 
 /// Dropping this value ends the work.
@@ -88,7 +92,7 @@ fn lane(work: Work) -> usize {
 
 impl Backups {
     pub(super) fn new() -> Self {
-        Self { tenants: BTreeMap::new(), updates: mpsc::unbounded_channel(), has_turn: false, has_changed: false }
+        Self { tenants: BTreeMap::new(), woken: BTreeSet::new(), updates: mpsc::unbounded_channel(), has_turn: false, has_changed: false }
     }
 
     /// Ends the work that a new intent does not want. Must be called before any action for that intent.
@@ -109,6 +113,12 @@ impl Backups {
             });
             true
         });
+    }
+
+    /// Must be called after every decision about sleep.
+    pub(super) fn note_wakings(&mut self, tenants: &BTreeMap<TenantId, DesiredTenant>) {
+        self.woken.retain(|id| tenants.contains_key(id));
+        self.woken.extend(tenants.iter().filter(|(_, tenant)| tenant.intent.wakes()).map(|(id, _)| *id));
     }
 
     pub(super) fn give_turn(&mut self) {
@@ -139,7 +149,8 @@ impl Backups {
             known.watch_stop(tenant, backup, seen, now);
             let backup = known.updated(backup);
             let newest = backup.record.newest.as_ref();
-            let Some(work) = next(&tenant.intent, &backup, newest, (seen, step), now).filter(|work| known.may_begin(*work, key, &backup))
+            let Some(work) = next(&tenant.intent, &backup, (newest, self.woken.contains(&id)), (seen, step), now)
+                .filter(|work| known.may_begin(*work, key, &backup))
             else {
                 continue;
             };
@@ -173,7 +184,9 @@ impl Backups {
             }
             let Some(left) = free[lane(work)].checked_sub(1) else { continue };
             let ((sender, receiver), declared) = (watch::channel(backup.clone()), intent.declared(&tenant.intent));
+            let known = self.tenants.entry(tenant.intent.id).or_default();
             let task = Task {
+                knows_last: take(&mut known.knows_last),
                 tenant: tenant.clone(),
                 seen: seen.clone(),
                 backup: backup.clone(),
@@ -184,7 +197,7 @@ impl Backups {
             };
             let running =
                 Running { work, revision: backup.revision, intent: sender, handle: tokio::spawn(task.run(interpreter.clone(), work)) };
-            self.tenants.entry(tenant.intent.id).or_default().running = Some(running);
+            known.running = Some(running);
             (free[lane(work)], self.has_changed) = (left, true);
         }
     }
@@ -205,6 +218,12 @@ impl Backups {
             known.unconfirmed.retain(|old| discriminant(old) != discriminant(&news) && !matches!(old, News::Failed(..)));
             if matches!(news, News::Made(..)) && !known.unconfirmed.iter().any(|old| matches!(old, News::Repository(_))) {
                 known.unconfirmed.extend(known.successor.clone().map(News::Repository));
+            }
+            if let (News::Made(..), Work::BackUp(_, consistency)) = (&news, running.work) {
+                known.knows_last = true;
+                if consistency == Consistency::Stopped {
+                    self.woken.remove(&id);
+                }
             }
             known.unconfirmed.push(news);
         }

@@ -282,6 +282,7 @@ impl<I: Interpreter> Engine<I> {
     }
 
     fn follow_intent(&mut self, changed: BTreeSet<TenantId>) {
+        self.backups.note_wakings(self.intent.tenants());
         if !self.intent.is_kept() {
             self.backups.follow(&self.intent);
             self.movers.follow(&self.interpreter, self.intent.tenants());

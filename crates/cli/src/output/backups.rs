@@ -1,8 +1,11 @@
 //! Shows backups as rows, documents and phrases.
 
 use roadstead_api::v1;
+use roadstead_documents::backup::BackupPolicy;
 use roadstead_documents::quantity::Span;
 use roadstead_documents::tenant::timestamp_from_wire;
+use roadstead_wire::backup::{point, wall_time};
+use roadstead_wire::check::{At, Check};
 use serde_json::{Value, json};
 
 use super::listing::Row;
@@ -15,9 +18,15 @@ pub fn time(backup: &v1::Backup) -> String {
     timestamp_from_wire(&backup.time.unwrap_or_default())
 }
 
+/// `None` if the backup is dated in the future.
+fn known_age(backup: &v1::Backup) -> Option<String> {
+    let is_ahead = point(&mut Check::default(), At::Top("backup"), backup).is_some_and(|it| it.is_ahead_of(wall_time()));
+    (!is_ahead).then(|| span(jiff::Timestamp::now().as_second() - backup.time.unwrap_or_default().seconds))
+}
+
 #[must_use]
 pub fn age(backup: &v1::Backup) -> String {
-    span(jiff::Timestamp::now().as_second() - backup.time.unwrap_or_default().seconds)
+    known_age(backup).unwrap_or_else(|| "unknown".to_owned())
 }
 
 /// In whole seconds, minutes or hours.
@@ -30,7 +39,8 @@ pub fn span(seconds: i64) -> String {
 
 #[must_use]
 pub fn phrase(backup: &v1::Backup) -> String {
-    format!("the backup of {} ({} old, {}B, {:?})", time(backup), age(backup), rounded(backup.size_bytes), backup.consistency())
+    let age = known_age(backup).map_or_else(|| "dated in the future".to_owned(), |age| format!("{age} old"));
+    format!("the backup of {} ({age}, {}B, {:?})", time(backup), rounded(backup.size_bytes), backup.consistency())
 }
 
 #[must_use]
@@ -56,6 +66,8 @@ pub(super) fn status(status: &v1::BackupStatus) -> Value {
         ("error", json!(error)),
         ("restore", json!(restore)),
         ("verified", json!(verified.as_ref().map(verification))),
+        ("heldUntil", json!(status.held_until.as_ref().map(timestamp_from_wire))),
+        ("keptPolicy", json!(status.kept_policy.as_ref().map(BackupPolicy::from))),
     ])
 }
 

@@ -46,6 +46,7 @@ impl<'a> Applier<'a> {
         }
         let after = Arc::new(tenant);
         self.state.put_tenant(before.as_deref(), &after, &history);
+        self.protect_backups(before.as_deref(), &after);
         self.follow_backup_policy(&after);
         self.follow_planned_move(after.id, Some(&after));
         self.record_interrupted_start(before.as_deref(), &after);

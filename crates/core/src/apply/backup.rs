@@ -64,6 +64,7 @@ impl Applier<'_> {
                 if self.state.restore_of(id).is_some_and(|it| it.wants_newest && it.stage == RestoreStage::Write) {
                     self.write_instead(id, &point);
                 }
+                self.compare_backup_size(id, &point);
                 let now = self.time();
                 self.change_backups(id, |backups| {
                     if let Some(work) = backups.extras.rollout.as_mut().filter(|work| point.revision >= work.request) {

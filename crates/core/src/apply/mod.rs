@@ -15,7 +15,7 @@
 //!   (operators' orders end automatic work).
 //! - The fleet: `join` (tokens), `secret`, `cluster`, `fleet` (pools, classes, policy), `capacity` (rented clusters), `bookkeeping` (history
 //!   and bills, after each entry).
-//! - Backups of tenants: `backup`, `from_backup` (restores), `lost_places` (failovers), `clone`, `rollout_backups`.
+//! - Backups of tenants: `backup`, `kept_backups` (their lives), `from_backup` (restores), `lost_places` (failovers), `clone`, `rollout_backups`.
 //! - Idle tenants and tenants without a customer: `sleep`, `spare`.
 //! - The service: `admin` (expiry, levels, incarnations), `removals` (approvals).
 
@@ -51,6 +51,7 @@ mod precedence;
 mod join;
 mod secret;
 mod backup;
+mod kept_backups;
 mod from_backup;
 mod lost_places;
 mod clone;

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use crate::model::backup::Backups;
-use crate::model::{Desired, FeatureLevel, Tenant, TenantSpec};
+use crate::model::backup::{Backups, Kept};
+use crate::model::{Desired, FeatureLevel, Revision, Tenant, TenantSpec};
 use crate::rules::migration::loses_volume_if_stopped;
 use crate::rules::rollout::failed_versions;
 use crate::state::State;
@@ -24,6 +24,25 @@ pub fn take_over(backup: &mut State, replaced: &State) {
     if replaced.level().min(backup.level()) >= FeatureLevel::RESTORES_AFTER_MOVES {
         keep_first_backups(backup, replaced);
         keep_repositories_of_successors(backup, replaced);
+    }
+    if replaced.level().min(backup.level()) >= FeatureLevel::KEPT_BACKUPS {
+        hold_backups(backup, replaced);
+    }
+}
+
+/// Keeps the policies of the backup from shortening the lives of tenants' backups.
+fn hold_backups(backup: &mut State, replaced: &State) {
+    for now in replaced.backed_up().filter_map(|id| replaced.tenant_by_id(id)) {
+        let Some(before) = backup.tenant_by_id(now.id).filter(|it| it.spec.name == now.spec.name) else { continue };
+        let weakened = replaced.backup_policy(&now.spec).filter(|it| it.is_weakened_by(backup.backup_policy(&before.spec)));
+        let mut kept = Kept { hold: replaced.backup_hold(now.id), ..backup.kept_backups(now.id).cloned().unwrap_or_default() };
+        if let Some(policy) = weakened {
+            let next = Revision { index: replaced.revision().index + 1, ..replaced.revision() };
+            kept.hold(policy, next, replaced.time().max(backup.time()));
+        }
+        if kept.hold.is_some() {
+            backup.records.kept_backups.insert(now.id, kept);
+        }
     }
 }
 

@@ -418,7 +418,9 @@ fn sleep(state: &State, command: &SleepCommand) -> Decided {
 
 fn backup(state: &State, command: &BackupCommand) -> Decided {
     // An error would fail the agent's whole report. It repeats its news.
-    if matches!(command, BackupCommand::Report(_)) && command.needs_recovery() && state.level() < FeatureLevel::RECOVERY {
+    let is_too_new = command.needs_recovery() && state.level() < FeatureLevel::RECOVERY
+        || command.has_counter() && state.level() < FeatureLevel::KEPT_BACKUPS;
+    if matches!(command, BackupCommand::Report(_)) && is_too_new {
         return Ok(Decision::unchanged(state.revision()));
     }
     rules::backup::check_backup(state, command)?;

@@ -1,6 +1,6 @@
 //! Decides when an agent backs a tenant up or restores it, and which backups expire.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::step::with_stop_blocker;
 use super::{Condition, NamespaceSeen, Step, TenantSeen, undone_class_change};
@@ -12,10 +12,6 @@ use crate::model::{MAX_TROUBLE_BYTES, Millis, Revision, Role, Timestamp, one_lin
 pub const RESTORES_AT_ONCE: usize = 8;
 /// How much longer than its class allows a tenant may need to stop for a restore. Clouds take minutes to detach a disk.
 const STOP_MARGIN: Millis = Millis::from_secs(300);
-const HOUR: Millis = Millis::from_secs(3600);
-const DAY: Millis = Millis(24 * HOUR.0);
-/// Also how long requested backups and replaced data stay.
-const WEEK: Millis = Millis(7 * DAY.0);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Work {
@@ -44,12 +40,13 @@ impl Work {
     }
 }
 
-/// What may begin now. `newest` may be a backup that the placement service has not recorded yet.
+/// What may begin now. `newest` may be a backup that the placement service has not recorded yet. `has_woken` is
+/// whether the agent has woken the tenant since that backup.
 #[must_use]
 pub fn next(
     tenant: &TenantIntent,
     backup: &BackupIntent,
-    newest: Option<&Point>,
+    (newest, has_woken): (Option<&Point>, bool),
     (seen, step): (&TenantSeen, &Step),
     now: Timestamp,
 ) -> Option<Work> {
@@ -80,10 +77,11 @@ pub fn next(
     }
     let is_due = match newest {
         None => is_settled,
-        // A sleeper may have been awake since its last backup, so it keeps its schedule. Its start and its stop delay a backup.
+        // The start and the stop of a sleeper delay a backup.
         Some(_) if tenant.wakes() || tenant.sleeps() && !seen.stopped => false,
-        Some(point) if is_stopped && !tenant.sleeps() => {
-            is_settled && (point.consistency != Consistency::Stopped || point.revision < backup.revision)
+        Some(point) if is_stopped => {
+            let may_have_written = has_woken || point.consistency != Consistency::Stopped || point.revision < backup.revision;
+            (is_settled || tenant.sleeps()) && may_have_written
         }
         // A restored service may have forgotten later backups.
         Some(point) if is_settled && point.revision.incarnation < backup.revision.incarnation => true,
@@ -108,7 +106,7 @@ fn due_verification(record: &Backups, every: Option<Millis>, now: Timestamp) -> 
     if record.extras.verify_requested > answered {
         return Some(Cause::Requested);
     }
-    let every = every.into_iter().chain(record.failed_verification().map(|_| HOUR)).min()?;
+    let every = every.into_iter().chain(record.failed_verification().map(|_| Keep::HOUR)).min()?;
     (now.since(last) >= every).then_some(Cause::Scheduled)
 }
 
@@ -118,16 +116,48 @@ fn is_outdated(point: &Point, tenant: &TenantIntent) -> bool {
     secrets.chain([tenant.epoch, tenant.restore.class_set_at]).any(|change| change > point.revision)
 }
 
-/// The backups that may be deleted after `newest` was made.
+/// The backups that may be deleted after `newest` was made. A backup with a doubtful date takes the place of no other backup. It stays
+/// while `keep` reaches back to it, and for a week.
 #[must_use]
 pub fn expired<'a>(all: &'a [Point], newest: &Point, keep: Keep, pinned_below: Revision) -> Vec<&'a Point> {
-    let regular: BTreeSet<&Point> = all.iter().filter(|point| point.cause != Cause::Replaced).collect();
+    let earlier: BTreeSet<&Point> = all.iter().filter(|point| *point <= newest).collect();
+    let doubtful = doubtful_dates(&earlier, newest);
+    let regular: Vec<&Point> = earlier.iter().copied().filter(|point| point.cause != Cause::Replaced).collect();
     // A live backup may be unusable, so the last consistent one stays.
     let mut kept = BTreeSet::from_iter(regular.iter().copied().rfind(|point| point.consistency != Consistency::Live));
-    for (period, count) in [(HOUR, keep.hourly), (DAY, keep.daily), (WEEK, keep.weekly)] {
+    for (period, count) in keep.periods() {
         let mut periods = BTreeSet::new();
-        kept.extend(regular.iter().rev().filter(|point| periods.insert(point.time.0 / period.0)).take(count as usize));
+        for point in regular.iter().copied().rev() {
+            if periods.len() < count as usize && (doubtful.contains_key(point) || periods.insert(point.time.0 / period.0)) {
+                kept.insert(point);
+            }
+        }
     }
-    let is_old = |point: &Point| newest.time.since(point.time) > if point.cause == Cause::Scheduled { HOUR } else { WEEK };
+    let is_old = |point: &Point| match doubtful.get(point) {
+        Some(latest) => newest.time.since(*latest) > Keep::WEEK,
+        None => newest.time.since(point.time) > if point.cause == Cause::Scheduled { Keep::HOUR } else { Keep::WEEK },
+    };
     all.iter().filter(|point| *point < newest && point.revision >= pinned_below && is_old(point) && !kept.contains(point)).collect()
+}
+
+/// The backups whose dates contradict their order, each with the next date that does not. Of two backups that contradict each other,
+/// either may be wrong. A date after that of `newest` casts no doubt on others, because it may stay ahead for years.
+fn doubtful_dates<'a>(ordered: &BTreeSet<&'a Point>, newest: &Point) -> BTreeMap<&'a Point, Timestamp> {
+    let (mut highest, mut behind) = (Timestamp::default(), BTreeSet::new());
+    for point in ordered.iter().copied().filter(|point| point.time <= newest.time) {
+        if point.time < highest {
+            behind.insert(point);
+        }
+        highest = highest.max(point.time);
+    }
+    let (mut lowest, mut next_sound, mut doubtful) = (newest.time, newest.time, BTreeMap::new());
+    for point in ordered.iter().copied().rev() {
+        if point.time > lowest || behind.contains(point) {
+            doubtful.insert(point, next_sound);
+        } else {
+            next_sound = point.time;
+        }
+        lowest = lowest.min(point.time);
+    }
+    doubtful
 }

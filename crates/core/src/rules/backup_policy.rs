@@ -1,11 +1,16 @@
 //! What backups ask of requests about tenants and classes.
 
-use crate::model::backup::{BackupPolicy, StoreSpec};
+use crate::model::backup::{BackupCommand, BackupPolicy, StoreSpec};
 use crate::model::{FeatureLevel, Kind, Rejection, TenantSpec, invalid, not_found};
 use crate::state::State;
 
 pub(crate) fn check_backups_supported(state: &State) -> Result<(), Rejection> {
     if state.level() >= FeatureLevel::BACKUPS { Ok(()) } else { Err(invalid("backup", "needs newer replicas: upgrade all of them first")) }
+}
+
+pub(super) fn check_counter_supported(state: &State, command: &BackupCommand) -> Result<(), Rejection> {
+    let is_refused = command.has_counter() && state.level() < FeatureLevel::KEPT_BACKUPS;
+    if is_refused { Err(invalid("backup.counter", "needs newer replicas: upgrade all of them first")) } else { Ok(()) }
 }
 
 pub(crate) fn check_recovery_supported(state: &State, field: &str, is_used: bool) -> Result<(), Rejection> {

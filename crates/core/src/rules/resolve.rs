@@ -33,7 +33,7 @@ pub fn resolve(state: &State, spec: &mut TenantSpec) -> Result<(), Rejection> {
     check_names(state, class, spec)?;
     super::check_recovery_supported(state, "spec.deny_egress", spec.deny_egress)?;
     super::sleep_level::check_supported(state, "spec.sleep", spec.sleep_after.is_some())?;
-    super::check_backup_policy(state, spec.backup.as_deref().or(class.backup.as_ref()), Some(spec))?;
+    super::check_backup_policy(state, spec.backup.as_deref().or(state.kept_policy(spec)).or(class.backup.as_ref()), Some(spec))?;
     spec.requests = requests_of(class, spec)?;
     Ok(())
 }

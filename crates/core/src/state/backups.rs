@@ -1,7 +1,7 @@
 //! Queries about backups.
 
 use super::State;
-use crate::model::backup::{BackupPolicy, Backups, LostPlace, Origin, Point, Restore, Store};
+use crate::model::backup::{BackupPolicy, Backups, Hold, Kept, LostPlace, Origin, Point, Restore, Store};
 use crate::model::{Cluster, Epoch, EventKind, Name, TenantId, TenantSpec};
 
 impl State {
@@ -14,10 +14,29 @@ impl State {
         self.records.backup_stores.values()
     }
 
-    /// The tenant's own policy, or else that of its class. A spare has no backups.
+    /// The tenant's own policy, or else the one that it has kept through a restore, or else that of its class. A spare has no backups.
     #[must_use]
     pub fn backup_policy<'a>(&'a self, spec: &'a TenantSpec) -> Option<&'a BackupPolicy> {
-        spec.backup.as_deref().or_else(|| self.class(spec.class.as_str(), &spec.version)?.backup.as_ref()).filter(|_| !spec.is_spare())
+        let of_class = || self.class(spec.class.as_str(), &spec.version)?.backup.as_ref();
+        spec.backup.as_deref().or_else(|| self.kept_policy(spec)).or_else(of_class).filter(|_| !spec.is_spare())
+    }
+
+    /// The policy that a tenant had before a restore gave it the class version of this spec.
+    #[must_use]
+    pub fn kept_policy(&self, spec: &TenantSpec) -> Option<&BackupPolicy> {
+        let ((class, version), policy) = self.kept_backups(self.tenants.id_of(spec.name.as_str())?)?.policy.as_ref()?;
+        ((class, version) == (&spec.class, &spec.version)).then_some(policy)
+    }
+
+    #[must_use]
+    pub fn kept_backups(&self, id: TenantId) -> Option<&Kept> {
+        self.records.kept_backups.get(&id)
+    }
+
+    /// The hold on a tenant's backups, unless it has ended.
+    #[must_use]
+    pub fn backup_hold(&self, id: TenantId) -> Option<Hold> {
+        self.kept_backups(id)?.hold.filter(|hold| hold.until > self.time())
     }
 
     #[must_use]

@@ -8,7 +8,7 @@ use super::digest_map::Digested;
 use super::record_map::{AnyMap, Record, RecordMap};
 use crate::codec::{self, CodecError};
 use crate::model::approval::RemovalApproval;
-use crate::model::backup::{Backups, LostPlace, Store};
+use crate::model::backup::{Backups, Kept, LostPlace, Store};
 use crate::model::capacity::{
     Account, BilledCurrency, Cloud, DemandHour, FillHistory, Forecast, Hour, Order, OrderNumber, RoomAtHome, Segment,
 };
@@ -233,6 +233,8 @@ records! {
     backup_stores: Name => Store, tag 150, section 150, of [];
     /// The backups of each tenant that has or had a policy.
     backups: TenantId => Backups, tag 151, section 151, of [Tenant];
+    /// What protects the existing backups of tenants.
+    kept_backups: TenantId => Kept, tag 157, section 157, of [Tenant];
     /// Orphans from these places or earlier ones are stopped.
     lost_places: TenantId => LostPlace, tag 152, section 152, of [Tenant];
     /// Tenants that may sleep. Change it only with [`super::State::put_sleep`].

@@ -21,7 +21,7 @@ pub fn put_store(key: u8) -> Ask {
 
 pub fn point(revision: Revision, time: Timestamp) -> Point {
     let class = (name("shop"), "saved".to_owned());
-    Point { shape: Shape::V1, revision, time, bytes: 1, consistency: Consistency::Live, cause: Cause::Scheduled, class }
+    Point { counter: 0, revision, time, bytes: 1, consistency: Consistency::Live, cause: Cause::Scheduled, class }
 }
 
 /// A report from the tenant's present place.

@@ -192,7 +192,7 @@ fn old_backups_expire_unless_a_rule_keeps_them() {
     let hours =
         |newest: usize, pinned| expired(&all, &all[newest], KEEP, pinned).iter().map(|it| it.time.0 / 3_600_000).collect::<Vec<_>>();
     assert_eq!(hours(9, first), [1, 2, 24, 25, 201]);
-    assert_eq!(hours(3, first), [2], "later backups stay");
+    assert_eq!(hours(5, first), [24], "later backups stay, and displace no others");
     assert_eq!(hours(9, next), [0; 0]);
 }
 

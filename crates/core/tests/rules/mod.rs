@@ -1,6 +1,7 @@
 //! Tests of the rules for requests and commands, with one test per rule.
 
 mod backing_up;
+mod backup_lives;
 mod capacity;
 mod classes;
 mod clusters;

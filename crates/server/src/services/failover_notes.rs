@@ -133,5 +133,8 @@ fn notes_on_backups(state: &State, plan: &Plan) -> Vec<String> {
         };
         Some(format!("tenants such as {name} stay stopped until you correct this: {why}"))
     });
-    [oldest, live, moving, changed, failed, twice, ended, earlier, unfit].into_iter().flatten().collect()
+    let ahead = points.iter().find(|(point, _)| point.is_ahead_of(wall_time())).map(|(_, name)| {
+        format!("tenants such as {name} have a backup that is dated in the future: it may be much older than this plan says")
+    });
+    [oldest, ahead, live, moving, changed, failed, twice, ended, earlier, unfit].into_iter().flatten().collect()
 }

@@ -8,7 +8,7 @@ use roadstead_core::model::backup::{
 };
 use roadstead_core::model::intent::Refill;
 use roadstead_core::model::secret::{Resealed, SecretValues};
-use roadstead_core::model::{MAX_TROUBLE_BYTES, Name, Revision, Shape, TenantId, one_line};
+use roadstead_core::model::{MAX_TROUBLE_BYTES, Name, Revision, TenantId, one_line};
 use roadstead_core::reconcile::backup::Work;
 use roadstead_core::reconcile::{NamespaceSeen, TenantSeen, VolumeSeen, undone_class_change};
 use roadstead_seal::repository::open_password;
@@ -32,6 +32,8 @@ pub(super) struct Task {
     /// The intent at the start, and the latest one.
     pub(super) backup: BackupIntent,
     pub(super) later: watch::Receiver<BackupIntent>,
+    /// Whether the repository is known to have no later backup than the newest one in `backup`.
+    pub(super) knows_last: bool,
     pub(super) declared: Declared,
     pub(super) key: ClusterKey,
     pub(super) updates: mpsc::UnboundedSender<Update>,
@@ -141,7 +143,9 @@ impl Task {
         let undone = undone_class_change(intent, &self.seen).and_then(|_| self.seen.class_mark.as_ref()?.class.split_once('@'));
         let undone = undone.and_then(|(class, version)| Some((Name::new(class).ok()?, version.to_owned())));
         let class = undone.unwrap_or_else(|| (intent.class.clone(), intent.version.clone()));
-        Point { shape: Shape::V1, revision: self.backup.revision, time: wall_time(), bytes: 0, consistency, cause, class }
+        let mut point = Point { counter: 0, revision: self.backup.revision, time: wall_time(), bytes: 0, consistency, cause, class };
+        point.follow(self.backup.record.newest.iter().filter(|_| self.backup.has_counters));
+        point
     }
 
     async fn save(&self, session: &mut Session) -> Result<(), Failed> {
@@ -157,6 +161,9 @@ impl Task {
         let is_first = self.backup.record.newest.as_ref().is_some_and(|last| last.revision.incarnation < point.revision.incarnation);
         if is_first && point.cause == Cause::Scheduled {
             session.check_not_outdated(self.tenant.intent.epoch).await?;
+        }
+        if let Some(newest) = self.backup.record.newest.as_ref().filter(|_| self.backup.has_counters && !self.knows_last) {
+            point.follow(session.list().await?.iter().chain([newest]));
         }
         let has_secrets = self.complete_secrets(session).await;
         let left_out = session.back_up(&mut point, self.declared.clone(), &self.backup.record).await?;
@@ -191,8 +198,7 @@ impl Task {
     async fn write(&mut self, session: &mut Session, id: Revision, point: &Point) -> Result<Vec<Resealed>, Failed> {
         let is_new_tenant = self.backup.record.extras.origin.is_some();
         let is_failover = !is_new_tenant && self.tenant.intent.refill != Some(Refill::Saved);
-        let is_certain = is_new_tenant || is_failover && session.is_last(point).await;
-        if !is_certain && let Some(unknown) = session.newest().await?.filter(|found| Some(found) > self.backup.record.newest.as_ref()) {
+        if !is_new_tenant && let Some(unknown) = session.newest().await?.filter(|found| Some(found) > self.backup.record.newest.as_ref()) {
             self.announce(&unknown, None);
             // If the service prefers this backup, its answer ends the task.
             let is_known = self.later.wait_for(|later| later.record.newest.as_ref() >= Some(&unknown)).await.is_ok();

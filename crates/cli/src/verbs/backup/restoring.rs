@@ -3,7 +3,10 @@
 use roadstead_api::v1;
 use roadstead_api::v1::RestoreStage as Stage;
 use roadstead_client::Client;
+use roadstead_core::model::backup::Point;
 use roadstead_core::model::{RestoreFailure, TroubleCause};
+use roadstead_wire::backup::point;
+use roadstead_wire::check::{At, Check};
 use roadstead_wire::values::revision;
 
 use super::{READ_EVERY, backups_of, status_of};
@@ -15,6 +18,11 @@ use crate::verbs::waiting::Waiting;
 
 pub(super) fn began(backup: &v1::Backup) -> (i64, i32) {
     backup.time.map(|time| (time.seconds, time.nanos)).unwrap_or_default()
+}
+
+/// Sorts the backups of one repository in the order in which they were made, which their times may not show.
+fn rank(backup: &v1::Backup) -> Option<Point> {
+    point(&mut Check::default(), At::Top("backup"), backup)
 }
 
 /// The last backup that began at or before a time. Replaced data needs its exact time.
@@ -38,7 +46,7 @@ pub(super) async fn choose(client: &Client, tenant: &v1::Tenant, at: Option<jiff
         // A restored service may lack the newest backup. After replaced data, only the service knows with which backup the tenant went on.
         None => {
             let last = backups_of(client, name).await.unwrap_or_default().pop().filter(|it| it.cause() != v1::BackupCause::Replaced);
-            status.newest.into_iter().chain(last).max_by_key(began).or(open)
+            status.newest.into_iter().chain(last).max_by_key(rank).or(open)
         }
         Some(at) => last_at(&backups_of(client, name).await?, at),
     };

@@ -4,7 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{BackupPolicy, Backups, Consistency, News, Point, StoreSpec};
 use crate::model::secret::{PublicKey, Sealed};
-use crate::model::{Epoch, Name, Revision, TenantId, TenantSpec};
+use crate::model::{Epoch, Name, Revision, TenantId, TenantSpec, Timestamp};
+use crate::sabotage::{self, Fault};
 
 /// A request, which is also its command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,6 +30,17 @@ pub enum BackupCommand {
 }
 
 impl BackupCommand {
+    /// Whether it requires [`crate::model::FeatureLevel::KEPT_BACKUPS`].
+    pub(crate) fn has_counter(&self) -> bool {
+        match self {
+            Self::Restore(_, point) | Self::ForceRestore(_, point) => point.counter > 0,
+            Self::Create(new) => new.point.counter > 0,
+            Self::Report(report) => report.news.iter().any(|(.., news)| matches!(news, News::Made(_, point) if point.counter > 0)),
+            Self::PutStore { .. } | Self::DeleteStore(_) | Self::Request(_) | Self::AbortRestore(_) | Self::Unlock(..) => false,
+            Self::Verify(_) | Self::Erase(_) => false,
+        }
+    }
+
     /// Whether it requires [`crate::model::FeatureLevel::RECOVERY`].
     pub(crate) fn needs_recovery(&self) -> bool {
         let is_new = |point: &Point| point.consistency > Consistency::Stopped;
@@ -84,4 +96,16 @@ pub struct BackupIntent {
     pub revision: Revision,
     /// The keys of the tenant's clusters that lack the password.
     pub locked_out: Vec<PublicKey>,
+    /// Whether the placement service stores [`Point::counter`].
+    pub has_counters: bool,
+}
+
+impl BackupIntent {
+    /// Lets nothing expire while the newest backup is dated in the future of the placement service's wall clock.
+    #[must_use]
+    pub fn checked_at(mut self, now: Timestamp) -> Self {
+        let doubtful = self.record.newest.as_ref().filter(|it| it.is_ahead_of(now) && !sabotage::has(Fault::ExpireByClusterClock));
+        self.record.pinned_below = self.record.pinned_below.max(doubtful.map(Point::next_revision).unwrap_or_default());
+        self
+    }
 }

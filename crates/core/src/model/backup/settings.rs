@@ -50,10 +50,33 @@ pub struct BackupPolicy {
     pub keep: Keep,
 }
 
+impl BackupPolicy {
+    /// For how long each count of `keep` reaches back while the schedule is kept.
+    pub(crate) fn lives(&self) -> [Millis; 3] {
+        self.keep.periods().map(|(period, count)| Millis(period.max(self.every).0.saturating_mul(count.into())))
+    }
+
+    /// Whether `new` makes fewer backups, makes them elsewhere, or lets any expire sooner.
+    pub(crate) fn is_weakened_by(&self, new: Option<&Self>) -> bool {
+        let is_shorter = |new: &Self| new.lives().into_iter().zip(self.lives()).any(|(new, old)| new < old);
+        new.is_none_or(|new| new.store != self.store || new.every > self.every || is_shorter(new))
+    }
+}
+
 /// How many hours, days and weeks keep their last backup. Periods without a backup do not count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Keep {
     pub hourly: u32,
     pub daily: u32,
     pub weekly: u32,
+}
+
+impl Keep {
+    pub(crate) const HOUR: Millis = Millis::from_secs(3600);
+    pub(crate) const DAY: Millis = Millis(24 * Self::HOUR.0);
+    pub(crate) const WEEK: Millis = Millis(7 * Self::DAY.0);
+
+    pub(crate) fn periods(self) -> [(Millis, u32); 3] {
+        [(Self::HOUR, self.hourly), (Self::DAY, self.daily), (Self::WEEK, self.weekly)]
+    }
 }

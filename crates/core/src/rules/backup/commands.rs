@@ -7,7 +7,7 @@ use crate::model::{
     ClusterId, Epoch, FeatureLevel, Kind, Name, Phase, Rejection, Revision, Tenant, TenantFacts, TenantId, TenantSpec, TroubleCause,
     VolumeSpec, VolumeUid, expect, in_use, invalid, not_found, place_in,
 };
-use crate::rules::backup_policy::check_residency;
+use crate::rules::backup_policy::{check_counter_supported, check_residency};
 use crate::rules::conflict::{Operation, check_free, first_conflict};
 use crate::rules::migration::{check_stop, lost_detached, old_volumes};
 use crate::rules::orphans::orphan_named;
@@ -19,6 +19,7 @@ const SILENT: &str = "its cluster is silent; if that cluster is lost, use `roads
 
 pub(crate) fn check_backup(state: &State, command: &BackupCommand) -> Result<(), Rejection> {
     check_backups_supported(state)?;
+    check_counter_supported(state, command)?;
     check_recovery_supported(state, "backup", command.needs_recovery())?;
     match command {
         BackupCommand::PutStore { spec, expected } => check_store(state, spec, *expected),

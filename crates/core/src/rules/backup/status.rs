@@ -2,14 +2,18 @@
 
 use std::collections::BTreeSet;
 
-use crate::model::backup::{BackupIntent, Backups, Consistency, Origin, Restore, RestoreStage};
+use crate::model::backup::{BackupIntent, Backups, Consistency, Origin, Point, Restore, RestoreStage};
 use crate::model::secret::PublicKey;
-use crate::model::{ClusterId, Desired, Millis, Revision, Tenant, Timestamp, Trouble, TroubleKind};
+use crate::model::{ClusterId, Desired, EventKind, FeatureLevel, Millis, Revision, Tenant, TenantEvent, Timestamp, Trouble, TroubleKind};
 use crate::rules::conflict::{Operation, first_conflict};
 use crate::state::{State, clusters_of};
 
 /// A backup is late after two intervals and this time, in which it may wait for its turn.
 const LATE_AFTER: Millis = Millis::from_secs(600);
+/// For how long a client's change of the policy is a warning: it outlasts a weekend.
+const WARN_OF_CLIENT: Millis = Millis::from_secs(3 * 24 * 3600);
+/// The backup of a tenant that has fallen asleep may begin this long before the placement service records the sleep.
+const SLEEP_RECORDED_WITHIN: Millis = Millis::from_secs(60);
 pub(super) const LOCKED: &str = "its cluster lacks the password of its backups: run `roadstead backup unlock`";
 pub(super) const ERASED: &str =
     "its backups are being erased: finish with `delete --purge --erase`, or begin new ones with `roadstead backup`";
@@ -23,18 +27,26 @@ pub fn intent(state: &State, tenant: &Tenant, cluster: ClusterId) -> Option<Back
     let (store, revision) = (state.backup_store(store)?.spec.clone(), revision(state, tenant, &record));
     // The backup that a clone reads must not expire.
     let cloned = state.unfinished_clones(tenant.id).filter_map(|clone| state.recovery_point(clone));
-    record.pinned_below =
-        cloned.map(|it| Revision { index: it.revision.index.saturating_add(1), ..it.revision }).fold(record.pinned_below, Ord::max);
+    let held = state.backup_hold(tenant.id).map(|hold| hold.below);
+    record.pinned_below = cloned.map(Point::next_revision).chain(held).fold(record.pinned_below, Ord::max);
     record.restore.take_if(|_| !tenant.is_served_by(cluster));
     record.extras.erasure.take_if(|_| !tenant.is_served_by(cluster));
-    Some(BackupIntent { record, store, policy: policy.cloned(), revision, locked_out: locked_out(state, tenant) })
+    let has_counters = state.level() >= FeatureLevel::KEPT_BACKUPS;
+    Some(BackupIntent { record, store, policy: policy.cloned(), revision, locked_out: locked_out(state, tenant), has_counters })
 }
 
 fn revision(state: &State, tenant: &Tenant, record: &Backups) -> Revision {
     let secrets = state.secrets_of(tenant.id).into_iter().flat_map(|secrets| secrets.given.values()).map(|secret| secret.version);
     // New backups must outrank those whose revisions a restore of the service has forgotten.
     let restored = Revision { incarnation: state.incarnation(), index: 0 };
-    secrets.chain([tenant.changed, record.requested, state.class_set_at(tenant.id)]).fold(restored, Ord::max)
+    // A waking makes a sleeper's backup outdated. The record of sleep can end, but the revision must not fall below that of a backup.
+    let woke = last_of_sleep(state, tenant, &EventKind::Woke).map(|it| it.revision);
+    let others = woke.into_iter().chain(record.newest.as_ref().map(|it| it.revision));
+    secrets.chain(others).chain([tenant.changed, record.requested, state.class_set_at(tenant.id)]).fold(restored, Ord::max)
+}
+
+fn last_of_sleep<'a>(state: &'a State, tenant: &Tenant, kind: &EventKind) -> Option<&'a TenantEvent> {
+    state.sleep_of(tenant.id)?.events.iter().find(|event| event.kind == *kind)
 }
 
 /// Why no backup of a tenant is made at present.
@@ -70,12 +82,20 @@ pub(super) fn is_locked(state: &State, tenant: &Tenant) -> bool {
 pub fn age(state: &State, tenant: &Tenant, now: Timestamp) -> Option<Millis> {
     let record = state.backups_of(tenant.id).filter(|_| tenant.phase.binding().is_some() && !tenant.phase.is_deleted())?;
     state.backup_policy(&tenant.spec)?;
+    let [slept, woke] = [EventKind::FellAsleep, EventKind::Woke].map(|kind| last_of_sleep(state, tenant, &kind));
+    let stopped = record.newest.as_ref().filter(|point| point.consistency == Consistency::Stopped && point.revision >= tenant.changed);
     let is_complete = match &record.newest {
-        Some(point) => point.consistency == Consistency::Stopped && point.revision >= tenant.changed,
+        Some(_) => stopped.is_some_and(|point| woke.is_none_or(|woke| point.revision >= woke.revision)),
         None => state.facts_of(tenant.id).is_none(),
     };
-    let since = record.newest.as_ref().map_or(record.since, |point| point.time);
-    Some(if is_complete && tenant.spec.desired != Desired::Running { Millis(0) } else { now.since(since) })
+    if is_complete && (tenant.spec.desired != Desired::Running || state.is_asleep(tenant.id)) {
+        return Some(Millis(0));
+    }
+    // A date in the future proves nothing.
+    let made = record.newest.as_ref().filter(|point| !point.is_ahead_of(now)).map_or(record.since, |point| point.time);
+    let is_of_last_sleep = stopped.and(slept).is_some_and(|slept| made.after(SLEEP_RECORDED_WITHIN) >= state.wall_clock(slept.time));
+    let writes_since = woke.filter(|_| is_of_last_sleep).map(|woke| state.wall_clock(woke.time));
+    Some(now.since(made.max(writes_since.unwrap_or_default())))
 }
 
 /// The highest [`age`] in the fleet, with its tenant.
@@ -85,7 +105,7 @@ pub fn oldest(state: &State, now: Timestamp) -> Option<(Millis, Tenant)> {
     tenants.filter_map(|tenant| Some((age(state, &tenant, now)?, tenant))).max_by_key(|(age, _)| *age)
 }
 
-/// What a restore waits for, or that a backup has failed or is late.
+/// What a restore waits for, or what is wrong with a tenant's backups.
 #[must_use]
 pub fn trouble(state: &State, tenant: &Tenant, now: Timestamp) -> Option<Trouble> {
     let record = state.backups_of(tenant.id).filter(|_| tenant.phase.binding().is_some() && !tenant.phase.is_deleted())?;
@@ -103,14 +123,40 @@ pub fn trouble(state: &State, tenant: &Tenant, now: Timestamp) -> Option<Trouble
         };
         return Some(Trouble { kind, why: format!("it is being restored: {why}"), since: *began });
     }
-    let limit = Millis(2 * state.backup_policy(&tenant.spec)?.every.0 + LATE_AFTER.0);
-    let why = match &record.failure {
-        _ if is_locked => LOCKED.to_owned(),
+    let of_backups = state.backup_policy(&tenant.spec).and_then(|policy| {
+        let why = warning(state, tenant, record, policy.every, now)?;
+        Some((why, record.newest.as_ref().map_or(record.since, |point| point.time.min(now))))
+    });
+    let (why, since) = of_backups.or_else(|| weakened_by_client(state, tenant))?;
+    Some(Trouble { kind: TroubleKind::Warning, why, since })
+}
+
+fn warning(state: &State, tenant: &Tenant, record: &Backups, every: Millis, now: Timestamp) -> Option<String> {
+    let newest = record.newest.as_ref();
+    let shrunk = newest.zip(state.kept_backups(tenant.id).and_then(|kept| kept.shrunk_from));
+    Some(match &record.failure {
+        _ if is_locked(state, tenant) => LOCKED.to_owned(),
         _ if record.extras.erasure.is_some() => ERASED.to_owned(),
         Some((_, why)) => format!("its backup has failed: {why}"),
         None if let Some(failed) = record.failed_verification() => format!("the trial restore of its backup has failed: {}", failed.error),
-        None if age(state, tenant, now)? <= limit => return None,
-        None => format!("its backup is late: {}", why_paused(state, tenant).unwrap_or("check that its agent runs, and is up to date")),
-    };
-    Some(Trouble { kind: TroubleKind::Warning, why, since: record.newest.as_ref().map_or(record.since, |point| point.time) })
+        None if newest.is_some_and(|point| point.is_ahead_of(now)) => {
+            "its newest backup is dated in the future, so no backup expires: correct the clock of its cluster, and run `roadstead backup`"
+                .to_owned()
+        }
+        None if age(state, tenant, now)? > Millis(2 * every.0 + LATE_AFTER.0) => {
+            let next = "check that its agent runs and is up to date, and that its cluster's clock is right";
+            format!("its backup is late: {}", why_paused(state, tenant).unwrap_or(next))
+        }
+        None => {
+            let (point, usual) = shrunk.filter(|(point, usual)| point.is_almost_empty(*usual))?;
+            let next = "if data is lost, run `roadstead restore --at` before the earlier backups expire; otherwise run `roadstead backup`";
+            format!("its backup is almost empty, with {} bytes after {usual}: {next}", point.bytes)
+        }
+    })
+}
+
+fn weakened_by_client(state: &State, tenant: &Tenant) -> Option<(String, Timestamp)> {
+    let (client, since) = state.kept_backups(tenant.id)?.weakened_by.as_ref().filter(|it| state.time().since(it.1) < WARN_OF_CLIENT)?;
+    let why = format!("{client} has weakened its backups with another `backup` or class; the earlier backups do not expire sooner");
+    Some((why, *since))
 }

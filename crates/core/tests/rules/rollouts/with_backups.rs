@@ -1,5 +1,6 @@
 //! `rollout --backup`, and its undo.
 
+use roadstead_core::model::ClassVersion;
 use roadstead_core::model::backup::News;
 
 use super::*;
@@ -52,4 +53,20 @@ fn an_undo_returns_the_version_only_together_with_the_data() {
     assert_eq!(counts(&fleet).changing, 1, "the time to become ready begins after the restore");
     all_ready(&mut fleet, "saved");
     assert_eq!((having(&fleet, "2"), counts(&fleet).skipped, state(&fleet)), (vec!["b".to_owned()], 1, RolloutState::Done));
+}
+
+#[test]
+fn an_undo_expires_no_backup_by_the_policy_of_the_earlier_version() {
+    let mut fleet = fleet_of(0);
+    add_tenant(&mut fleet, "a", "c0");
+    let mut longer = ClassVersion { version: "long".to_owned(), ..ClassVersion::clone(fleet.state.class("shop", "saved").unwrap()) };
+    longer.backup.as_mut().unwrap().keep.daily = 30;
+    fleet.must(Ask::PutClass { class: Box::new(longer) });
+    start(&mut fleet, "long", cohorts("100%"));
+    pass(&mut fleet, 1);
+    let (id, point) = (fleet.tenant("a").id, back_up(&mut fleet, "a"));
+    assert_eq!(fleet.state.backup_hold(id), None);
+    undo(&mut fleet);
+    assert_eq!(having(&fleet, "saved"), ["a"]);
+    assert!(fleet.state.backup_hold(id).is_some_and(|hold| hold.below > point.revision));
 }

@@ -1,0 +1,35 @@
+//! What protects a tenant's existing backups. Requires [`FeatureLevel::KEPT_BACKUPS`](crate::model::FeatureLevel::KEPT_BACKUPS).
+
+use serde::{Deserialize, Serialize};
+
+use super::BackupPolicy;
+use crate::model::{Name, Principal, Revision, Shape, Timestamp};
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Kept {
+    pub shape: Shape,
+    /// The class version to which a restore has returned the tenant, and the policy that the tenant keeps in place of that version's.
+    pub policy: Option<((Name, String), BackupPolicy)>,
+    pub hold: Option<Hold>,
+    /// The last client that has weakened the policy, and when.
+    pub weakened_by: Option<(Principal, Timestamp)>,
+    /// The size of the last backup before the backups became almost empty.
+    pub shrunk_from: Option<u64>,
+}
+
+/// Keeps backups from expiring after a change of their policy that no operator has ordered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Hold {
+    /// The hold covers the backups with a lower revision.
+    pub below: Revision,
+    /// In replicated time, so that no cluster's clock ends the hold.
+    pub until: Timestamp,
+}
+
+impl Kept {
+    /// Holds the backups from before a change for as long as `old` keeps any backup. An earlier hold is never shortened.
+    pub(crate) fn hold(&mut self, old: &BackupPolicy, change: Revision, now: Timestamp) {
+        let until = now.after(old.lives().into_iter().max().unwrap_or_default());
+        self.hold = Some(Hold { below: change, until: self.hold.map_or(until, |earlier| earlier.until.max(until)) });
+    }
+}
