@@ -47,10 +47,12 @@ impl fmt::Display for Problem {
         if let Some(place) = self.place {
             write!(f, ":{}:{}", place.line, place.column)?;
         }
+        // Both may quote the document. With a line break, the rest would look like another message.
+        let in_one_line = |text: &str| text.replace('\n', "\\u000a");
         if !self.field.is_empty() {
-            write!(f, ": {}", self.field)?;
+            write!(f, ": {}", in_one_line(&self.field))?;
         }
-        write!(f, ": {}", self.message)
+        write!(f, ": {}", in_one_line(&self.message))
     }
 }
 
@@ -422,4 +424,15 @@ pub fn check_references(loaded: &[Loaded], known: &Known) -> Result<(), BadInput
         }
     }
     if problems.is_empty() { Ok(()) } else { Err(BadInput(problems)) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_problem_stays_in_one_line() {
+        let problem = Problem { file: "-".to_owned(), place: None, field: "a\nb".to_owned(), message: "c\nd".to_owned() };
+        assert_eq!(problem.to_string(), r"-: a\u000ab: c\u000ad");
+    }
 }
