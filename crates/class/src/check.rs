@@ -28,7 +28,9 @@ use crate::secrets;
 use crate::services;
 use crate::site::TrafficEntry;
 use crate::spares;
+use crate::ungated;
 use crate::units::bytes_for_people;
+use crate::valid_names;
 use crate::volume_use::{Shared, check_replicas, find_hidden, find_shared, overlapping_updates, unmounted};
 
 /// Returns all problems for which a class is refused. If the list is empty, tenants of the class can be rendered, and request no more
@@ -85,6 +87,7 @@ fn workloads(class: &Class, sample: &Sample, rendered: &Rendered, shared: &mut S
     unresolved(class, rendered).refusals.into_iter().for_each(|Finding { field, problem }| findings.add(field, problem));
     reachability::check(class, &sample.values, rendered, findings);
     pods::check(class, rendered, findings);
+    valid_names::check(class, &sample.values, rendered, findings);
     sum(rendered, &mut |id: &ObjectId, problem: String| findings.add("spec.manifests", format!("{id}: {problem}")));
     find_shared(class, &sample.name, rendered, shared);
     find_hidden(rendered, false, findings);
@@ -109,6 +112,8 @@ pub fn warnings(class: &Class) -> Vec<Finding> {
     operator_quota::warnings(class, &rendered, &mut findings);
     interpreted_values::warnings(class, &mut findings);
     pods::warnings(&rendered, &mut findings);
+    valid_names::warnings(class, &samples[0].values, &mut findings);
+    ungated::warnings(class, &samples[0].values, &mut findings);
     restarts::warnings(class, &rendered, &mut findings);
     reachability::warnings(class, &rendered, &mut findings);
     reachability::blocked_solvers(class, &rendered, &mut findings);

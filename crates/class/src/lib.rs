@@ -12,7 +12,7 @@
 //!    `expose` and `open_ports`, and `class`;
 //! 5. `render`, with `pod_requests` (the sum of what pods request), `references`, `services`, `route_rules` and `route_kinds`;
 //! 6. refusing a class before it is stored: the rules from `pod_security` to `interpreted_values`, `samples` (the values that are tried),
-//!    `change` with `untried`, `secret_reads`, `drops` and `mounts` (from an earlier version), `spares`, and `check`;
+//!    `valid_names`, `ungated`, `change` with `untried`, `secret_reads`, `drops` and `mounts` (from an earlier version), `spares`, and `check`;
 //! 7. writing classes, with `yaml_text`: `import` for the manifests of an application, and `survey` for running namespaces.
 //!
 //! **Messages.** An agent that cannot render a tenant reports the text of the finding or [`RenderError`], and the placement service stores
@@ -63,6 +63,8 @@ mod volume_use;
 mod operator_quota;
 mod interpreted_values;
 mod samples;
+mod valid_names;
+mod ungated;
 mod untried;
 mod mounts;
 mod secret_reads;

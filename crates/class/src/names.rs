@@ -62,6 +62,11 @@ pub(crate) fn is_label_value(text: &str) -> bool {
         && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
 }
 
+/// Whether a text is a valid key of a label.
+pub(crate) fn is_label_key(key: &str) -> bool {
+    key.split_once('/').map_or_else(|| is_label_value(key), |(prefix, name)| is_object_name(prefix) && is_label_value(name))
+}
+
 /// Whether a text is a valid object name (RFC 1123 subdomain).
 pub(crate) fn is_object_name(text: &str) -> bool {
     let label = |label: &str| {

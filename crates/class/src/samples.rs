@@ -18,6 +18,7 @@ pub(crate) const MAX_CHOICES: usize = 32;
 const DEFAULTS: &str = "the default values";
 /// Name of values in which each number is raised to its maximum.
 const LARGEST: &str = "the largest values";
+const HOSTNAME: &str = "tenant.example";
 
 /// Values with which a class is checked, and their name in messages.
 pub(crate) struct Sample {
@@ -96,13 +97,16 @@ pub(crate) fn rendered(class: &Class, values: &Value) -> Result<Rendered, Render
 }
 
 pub(crate) fn in_epoch(class: &Class, values: &Value, epoch: Revision) -> Result<Rendered, RenderError> {
-    tenant_of(class, values, vec!["tenant.example".to_owned()], entry_for(class), epoch)
+    tenant_of(class, values, vec![HOSTNAME.to_owned()], entry_for(class), epoch)
 }
 
 /// A tenant gets no rules for hostnames that it lacks. This tenant lacks none.
 pub(crate) fn with_all_routes(class: &Class, values: &Value) -> Result<Rendered, RenderError> {
-    let hostnames = (0..MAX_HOSTNAMES).map(|number| format!("tenant-{number}.example")).collect();
-    tenant_of(class, values, hostnames, entry_for(class), Revision::default())
+    tenant_of(class, values, all_hostnames(), entry_for(class), Revision::default())
+}
+
+pub(crate) fn all_hostnames() -> Vec<String> {
+    (0..MAX_HOSTNAMES).map(|number| format!("tenant-{number}.example")).collect()
 }
 
 fn entry_for(class: &Class) -> TrafficEntry {
@@ -119,16 +123,28 @@ pub(crate) fn tenant_of(
     entry: TrafficEntry,
     epoch: Revision,
 ) -> Result<Rendered, RenderError> {
-    // With this name, the rendered objects have the names that the class's settings use.
-    let name = class.with_tenant_name.as_ref().and_then(|_| Name::new(TENANT_NAME).ok()).unwrap_or_else(|| class.name.clone());
-    let id = TenantId::new(Incarnation(0), 1);
-    let tenant = TenantIntent { id, epoch, values: values.to_string(), hostnames, ..class.unplaced_tenant(name, |_| None) };
-    let site = Site {
+    let tenant = TenantIntent { epoch, hostnames, ..sample_tenant(class, sample_name(class), values) };
+    try_render(class, &tenant, &Site { entry, ..sample_site(class) })
+}
+
+/// With this name, the rendered objects have the names that the class's settings use.
+pub(crate) fn sample_name(class: &Class) -> Name {
+    class.with_tenant_name.as_ref().and_then(|_| Name::new(TENANT_NAME).ok()).unwrap_or_else(|| class.name.clone())
+}
+
+/// A tenant with one hostname.
+pub(crate) fn sample_tenant(class: &Class, name: Name, values: &Value) -> TenantIntent {
+    let (id, hostnames) = (TenantId::new(Incarnation(0), 1), vec![HOSTNAME.to_owned()]);
+    TenantIntent { id, values: values.to_string(), hostnames, ..class.unplaced_tenant(name, |_| None) }
+}
+
+/// A cluster that has routes and every kind of storage.
+pub(crate) fn sample_site(class: &Class) -> Site {
+    Site {
         cluster: "any".to_owned(),
         region: "any".to_owned(),
         storage: class.volumes.iter().map(|volume| (volume.storage.clone(), "any".to_owned())).collect(),
-        entry,
+        entry: entry_for(class),
         ..Site::default()
-    };
-    try_render(class, &tenant, &site)
+    }
 }

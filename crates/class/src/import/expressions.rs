@@ -15,7 +15,7 @@ use crate::manifests::{VERBATIM, scalars};
 
 const NAMESPACE: &str = "{{ namespace }}";
 /// Fields that identify objects, images or files. They stay as they are, even if they look like a hostname.
-const IDENTIFIERS: [&str; 12] = [
+pub(super) const IDENTIFIERS: [&str; 12] = [
     "apiVersion",
     "metadata",
     "selector",

@@ -5,8 +5,8 @@
 //!
 //! Modules in the order of the steps: `input`, `chart` (what is random), `objects` (which are kept) with `jobs` and `rights`, `network` with
 //! `route_settings`, `routes` and `services`, `credentials` (passwords outside of Secrets), `secrets` with `disguises`, `servers`,
-//! `secret_texts`, `passwords`, `homes`, `secret_use`, `logins` and `secret_references`, `volumes`, `workloads`, `operators`, `expressions`, `edits`
-//! (those of the `previous` version, with `separation` and `upgrades`), `document`.
+//! `secret_texts`, `passwords`, `homes`, `hashes`, `secret_use`, `logins` and `secret_references`, `volumes`, `workloads`, `operators`,
+//! `expressions` with `namespaces`, `edits` (those of the `previous` version, with `separation` and `upgrades`), `document`.
 
 mod draft;
 mod disguises;
@@ -24,6 +24,7 @@ mod servers;
 mod secret_texts;
 mod passwords;
 mod homes;
+mod hashes;
 mod secret_use;
 mod logins;
 mod secrets;
@@ -32,6 +33,7 @@ mod volumes;
 mod workloads;
 mod operators;
 mod expressions;
+mod namespaces;
 mod edits;
 mod separation;
 mod upgrades;
@@ -109,6 +111,7 @@ pub fn import(sources: &[Source], options: &Options) -> Result<Imported, Vec<Str
     let written = edits::Fingerprints::of(&spec);
     let earlier_jobs = previous.map(|previous| previous.carry_edits(&mut spec, &mut draft.notes)).unwrap_or_default();
     expressions::note_remains(&spec, &draft.hostnames, &mut draft.notes);
+    namespaces::note_remains(&spec, &draft.namespaces, &mut draft.notes);
     jobs::add_hashes(&mut spec, &earlier_jobs, &mut draft.notes);
     document::finish(name, spec, &written, previous.map(|previous| &previous.class), draft.notes)
 }

@@ -12,12 +12,12 @@ use super::draft::{Draft, Object, Topic, free_name, valid_name};
 use super::edits::has_identity;
 use super::expressions::secret_text;
 use super::homes::{self, GIVEN, Home, SHARED};
-use super::logins;
 use super::passwords::{Passwords, Place};
 use super::previous::Previous;
 use super::secret_references::{self, Replacement, UNKNOWN_KEYS};
 use super::secret_use::{is_unknown, match_with_use};
 use super::servers::of_passwords;
+use super::{hashes, logins, namespaces};
 use crate::fields::{list, text};
 use crate::references::of_pod;
 use crate::secrets::{BASIC_AUTH, GIVEN_TYPES};
@@ -38,6 +38,7 @@ pub(super) fn convert(mut all: Secrets, input: &[Object], class: &Name, previous
     let (passwords, homes) =
         generated(&all, &used, |name, key| has_fixed_keys(name) || earlier.foreign(name, key).is_some(), previous, draft);
     homes::note_misfits(&homes, &passwords, previous, draft);
+    hashes::note_unmatched(&used, &passwords, &homes, draft);
     let mut writer = Writer { class, earlier: &earlier, passwords: &passwords, homes: &homes, entries: BTreeMap::new(), draft };
     for Home { secret, key, chars, .. } in homes.values() {
         writer.own_entry(secret)["generate"][key] = json!(chars);
@@ -301,7 +302,7 @@ impl Writer<'_> {
             if value.contains('%') && ["URL_PASSWORD", "URI_PASSWORD", "DSN_PASSWORD"].iter().any(|end| key.ends_with(end)) {
                 self.draft.notes.add(Topic::First, &subject, format!("{key} is inserted into a URL: keep its % escapes in the original"));
             }
-            if self.differs_by_tenant(value) {
+            if self.differs_by_tenant(value) || self.draft.namespaces.iter().any(|it| namespaces::is_named_in(key, value, it)) {
                 self.draft.notes.add(Topic::First, &subject, format!("{key} {DIFFERS}: {OWN_VALUES}"));
             }
         }

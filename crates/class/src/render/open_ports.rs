@@ -9,7 +9,7 @@ use super::renderer::{RenderedObject, Renderer};
 use crate::cidr::Cidr;
 use crate::expression::Engine;
 use crate::fields::list;
-use crate::names::{is_label_value, is_object_name};
+use crate::names::{is_label_key, is_label_value};
 use crate::open_ports::{OpenPort, Sources, Target};
 use crate::rendered::Manifest;
 use crate::services::{self, is_unset};
@@ -71,10 +71,6 @@ fn pods_and_port(open: &OpenPort, objects: &[RenderedObject]) -> Result<(Value, 
         return Err(refused(open, &format!("Service {name} has no selector: name the labels of its pods under `pods` instead")));
     }
     Ok((spec["selector"].clone(), if is_unset(&port["targetPort"]) { json!(open.port) } else { port["targetPort"].clone() }))
-}
-
-fn is_label_key(key: &str) -> bool {
-    key.split_once('/').map_or_else(|| is_label_value(key), |(prefix, name)| is_object_name(prefix) && is_label_value(name))
 }
 
 fn blocks(engine: &Engine, context: &minijinja::Value, open: &OpenPort, written: &[String]) -> Result<Vec<Cidr>, RenderError> {
