@@ -189,6 +189,7 @@ impl Applier<'_> {
         if step == Step::Finish {
             self.record_vacated(tenant.id, &moving);
         }
+        self.keep_shutdown(&tenant, &moving, &record, step);
         let mut measured = None;
         // A sleeper has not started in its target.
         if step == Step::Soak && moving.is_running() && !self.state.is_asleep(tenant.id) {

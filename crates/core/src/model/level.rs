@@ -199,6 +199,12 @@ impl FeatureLevel {
     /// Agents report which tenants sleep, pools count sleepers with a share, and classes have spares.
     pub const SLEEP: Self = Self(24);
 
+    /// Moves measure how long their source takes to stop the tenant.
+    pub const MEASURED_SHUTDOWNS: Self = Self(25);
+
+    /// An adopted tenant whose purge is stuck in a move can be given back.
+    pub const STUCK_PURGES: Self = Self(25);
+
     /// The order of backups does not depend on a cluster's clock, and only an order to shorten a backup's life shortens it.
     pub const KEPT_BACKUPS: Self = Self(25);
 

@@ -44,6 +44,8 @@ pub struct Situation<'a> {
     pub needs_old_volumes: bool,
     /// Whether the stop has reached its deadline, and an abort would lose no data.
     pub is_late: bool,
+    /// How long the source will need at least to stop the tenant.
+    pub shutdown: Millis,
     /// What keeps the migration from continuing.
     pub troubles: &'a [MoveTrouble],
     /// Whether the volumes are copied or reattached.
@@ -67,6 +69,7 @@ pub fn next(moving: &Moving, migration: &Migration, situation: Situation<'_>) ->
         has_quiesce_failed,
         needs_old_volumes,
         is_late,
+        shutdown,
         troubles,
         volumes,
         policy,
@@ -111,7 +114,8 @@ pub fn next(moving: &Moving, migration: &Migration, situation: Situation<'_>) ->
             let is_down = moving.is_return && trouble.is_some();
             let is_urgent = migration.is_switch_requested || is_down;
             let has_deadline = !moving.is_return && desired == Desired::Running;
-            let timing = if is_urgent { Ok(Step::Quiesce) } else { stop_or_abort(migration, has_deadline, volumes, wall_clock, policy) };
+            let timing =
+                if is_urgent { Ok(Step::Quiesce) } else { stop_or_abort(migration, has_deadline, shutdown, volumes, wall_clock, policy) };
             has_evidence(Step::Quiesce).map_err(|in_round| match &timing {
                 Err(longer @ (Waits::Switch | Waits::Window { .. })) if migration.has_complete_copy() => longer.clone(),
                 Ok(_) | Err(_) => in_round,
@@ -186,6 +190,7 @@ fn stop_limit(stage: Stage, migration: &Migration, policy: &MovePolicy) -> Milli
 fn stop_or_abort(
     migration: &Migration,
     has_deadline: bool,
+    shutdown: Millis,
     volumes: VolumePlan,
     wall_clock: Timestamp,
     policy: &MovePolicy,
@@ -200,21 +205,25 @@ fn stop_or_abort(
         }
         Some(_) | None => Ok(Step::Quiesce),
     };
-    // Only the secrets are copied, so further rounds would not shorten the stop.
-    if volumes == VolumePlan::AllReattached {
-        return in_window();
-    }
     let mut limits = migration.limits(policy);
     limits.deadline.take_if(|_| !has_deadline);
+    // If only the secrets are copied, further rounds would not shorten the stop.
+    let predicted = migration.predicted_copy().filter(|_| volumes != VolumePlan::AllReattached).unwrap_or_default();
+    let until_switch = Millis(shutdown.0.saturating_add(predicted.0));
+    let missed = limits.deadline.filter(|deadline| shutdown >= *deadline || until_switch > *deadline);
+    limits.deadline = limits.deadline.map(|deadline| Millis(deadline.0.saturating_sub(shutdown.0)));
     let (allowed, round) = (limits.last_copy(), migration.verified_round().map_or(0, |round| round.number));
-    let Some(predicted) = migration.predicted_copy().filter(|predicted| *predicted > allowed) else { return in_window() };
-    if migration.useless_rounds < MAX_USELESS_ROUNDS && round < policy.max_rounds {
+    if predicted <= allowed && missed.is_none() {
+        return in_window();
+    }
+    let may_fit = limits.deadline != Some(Millis(0));
+    if may_fit && migration.useless_rounds < MAX_USELESS_ROUNDS && round < policy.max_rounds {
         return Err(Waits::ShorterStop { predicted, allowed });
     }
     match policy.if_too_long {
         // The stop would only end in an abort.
-        IfTooLong::GoOn | IfTooLong::Wait if let Some(deadline) = limits.deadline.filter(|deadline| predicted > *deadline) => {
-            Err(Waits::MissesDeadline { predicted, deadline })
+        IfTooLong::GoOn | IfTooLong::Wait if let Some(deadline) = missed => {
+            Err(Waits::MissesDeadline { predicted: until_switch, deadline })
         }
         IfTooLong::GoOn => in_window(),
         IfTooLong::Wait if window.is_some() => in_window(),

@@ -3,6 +3,7 @@
 use super::failed_targets::is_down_after_move;
 use super::last_copy::partly_copied;
 use super::late_start::{after_late_start, is_start_blocked};
+use super::stop_time::predicted_shutdown;
 use super::trouble::is_overdue;
 use super::{
     Missing, Situation, Waits, abort_loses_data, detached_loss, doubt_about_target, has_lost_data, leaves_forwarder,
@@ -84,6 +85,7 @@ fn own_step(state: &State, tenant: &Tenant, now: Timestamp) -> Option<Result<Ste
             has_quiesce_failed,
             needs_old_volumes,
             is_late: is_late(state, tenant, now),
+            shutdown: predicted_shutdown(state, tenant),
             troubles: &troubles(state, tenant.id, &moving),
             volumes,
             policy,

@@ -17,6 +17,8 @@ const JITTER_OF_MEDIAN: Millis = Millis(300);
 const GUESS_MARGIN: Millis = Millis::from_secs(5);
 /// A round counts as longer than an earlier one if it takes twice as long, and this time more.
 const ROUND_JITTER: Millis = Millis::from_secs(1);
+/// A class's shutdowns count from this number on, so that one slow tenant does not hold the moves of all others back.
+const MIN_CLASS_SHUTDOWNS: usize = 3;
 
 impl Migration {
     /// How long the tenant was stopped, until it was ready in the target. Known only in the soak time, which begins at that moment.
@@ -47,6 +49,14 @@ pub fn predicted_restart(state: &State, tenant: &Tenant) -> Option<Millis> {
         return Some(Millis(0));
     }
     state.records.restarts.get(&tenant.spec.class).and_then(|restarts| restarts.median()).or_else(|| first_start(state, tenant))
+}
+
+/// How long the source will need at least to stop a tenant: the shortest of its latest shutdowns, or else of its class's. Zero if none is known.
+pub(super) fn predicted_shutdown(state: &State, tenant: &Tenant) -> Millis {
+    let latest = |stops: Option<&Stops>| stops.map(|stops| stops.shutdowns_of(&tenant.spec.version)).unwrap_or_default();
+    let (own, of_class) = (latest(state.records.tenant_stops.get(&tenant.id)), latest(state.records.class_stops.get(&tenant.spec.class)));
+    let of_class = of_class.iter().min().filter(|_| of_class.len() >= MIN_CLASS_SHUTDOWNS);
+    own.iter().min().or(of_class).copied().filter(|_| state.is_awake(tenant)).unwrap_or_default()
 }
 
 fn first_start(state: &State, tenant: &Tenant) -> Option<Millis> {

@@ -99,7 +99,7 @@ pub enum Waits {
     },
     /// More rounds do not help, and a stop would end in an abort.
     #[error(
-        "the last copy would take {predicted}, longer than the deadline of {deadline}; abort the migration, and move with a longer `--deadline`"
+        "the shutdown and the last copy would take {predicted} or more, too long for the deadline of {deadline}; abort the migration, and move with a longer `--deadline`"
     )]
     MissesDeadline { predicted: Millis, deadline: Millis },
     /// An older cluster must give up its shared disks first, and stays while requests arrive.

@@ -1,7 +1,7 @@
 //! Tests of the stop of a move: its deadline, its gates, and its prediction.
 
-use roadstead_core::model::EventKind;
 use roadstead_core::model::migration::{AbortCause, GateState, MoveCheck, Prediction};
+use roadstead_core::model::{EventKind, ObservedPhase};
 use roadstead_core::rules::migration::predicted_stop;
 
 use super::*;
@@ -67,6 +67,40 @@ fn a_tenant_is_not_stopped_for_a_last_copy_that_would_miss_the_deadline() {
     advance_to(&mut fleet, Stage::PreCopy);
     report_round(&mut fleet, Default::default());
     assert_eq!(waits(&fleet), Some(Waits::MissesDeadline { predicted: Millis(500), deadline: Millis(400) }));
+}
+
+/// Ends an aborted move, and lets the next one copy a round.
+fn move_again(fleet: &mut Fleet, options: MoveOptions) {
+    observe(fleet, Side::Source, ObservedPhase::Running);
+    observe(fleet, Side::Target, ObservedPhase::Absent);
+    fleet.settle();
+    fleet.must(Ask::MoveTenant { name: name("a"), to: Some(name("c1")), options });
+    advance_to(fleet, Stage::PreCopy);
+    report_round(fleet, Default::default());
+}
+
+#[test]
+fn a_tenant_whose_shutdown_has_missed_the_deadline_is_stopped_again_only_on_request() {
+    let mut fleet = moving_fleet(bounded());
+    advance_to(&mut fleet, Stage::Quiesce);
+    assert_eq!(stage_after(&mut fleet, 10), Stage::RollBack);
+    move_again(&mut fleet, bounded());
+    assert_eq!(waits(&fleet), Some(Waits::MissesDeadline { predicted: Millis(10_500), deadline: Millis::from_secs(10) }));
+    fleet.must(control(Control::Switch));
+    assert_eq!(stage_after(&mut fleet, 0), Stage::Quiesce);
+    fleet.check();
+}
+
+#[test]
+fn the_last_copy_gets_the_part_of_the_deadline_that_the_shutdown_leaves() {
+    for (deadline, expected) in [(8_300, Some(Waits::ShorterStop { predicted: Millis(500), allowed: Millis(300) })), (8_600, None)] {
+        let mut fleet = at_stage(Stage::Quiesce);
+        stage_after(&mut fleet, 8);
+        advance_to(&mut fleet, Stage::FinalCopy);
+        fleet.must(control(Control::Abort));
+        move_again(&mut fleet, MoveOptions { deadline: Some(Millis(deadline)), ..OPTIONS });
+        assert_eq!(waits(&fleet).filter(|_| moving(&fleet).stage == Stage::PreCopy), expected);
+    }
 }
 
 #[test]
