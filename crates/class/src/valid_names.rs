@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use roadstead_core::model::intent::TenantIntent;
+use roadstead_core::model::secret::is_key;
 use roadstead_core::model::{MAX_NAME_LEN, Name, Owner};
 use serde_json::Value;
 
@@ -27,6 +28,11 @@ const UNUSUAL_OWNER: &str = "team@company.example";
 pub(crate) fn check(class: &Class, values: &Value, rendered: &Rendered, findings: &mut Findings) {
     if problems(rendered).next().is_some() {
         problems_of(class, named(class, values, 1)).into_iter().for_each(|problem| findings.add("spec.manifests", problem));
+    }
+    for secret in &class.template.secrets.written {
+        for key in secret.generated_keys().chain(secret.texts.keys()).filter(|key| !is_key(key)) {
+            findings.add("spec.secrets", format!("{}: Kubernetes refuses the key {key:?}: begin it with a letter", secret.name));
+        }
     }
 }
 

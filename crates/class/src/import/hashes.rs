@@ -8,6 +8,7 @@ use super::draft::{Draft, Topic};
 use super::homes::Home;
 use super::passwords::Passwords;
 use super::secret_texts::words;
+use super::secret_use::is_unknown;
 use crate::manifests::scalars;
 use crate::secret_text::Form;
 
@@ -30,7 +31,9 @@ pub(super) fn note_unmatched(used: &Secrets, passwords: &Passwords, homes: &BTre
     for (secret, key, value) in keys(used) {
         let mut rest = value.to_owned();
         passwords.text(key, value).into_iter().flatten().rev().for_each(|place| rest.replace_range(place.range, " "));
-        if has_scheme(&rest, SCHEMES) || has_digest(key, &rest) {
+        // Of a Secret that the input lacks, only the names of its keys are known.
+        let seems_hash = is_unknown(&rest) && ["hash", "htpasswd"].iter().any(|end| key.to_ascii_lowercase().ends_with(end));
+        if seems_hash || has_scheme(&rest, SCHEMES) || has_digest(key, &rest) {
             found.push((format!("Secret/{secret}"), key.to_owned()));
         }
     }

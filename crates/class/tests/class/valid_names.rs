@@ -1,9 +1,10 @@
 //! Tests of names and labels that Kubernetes refuses, for all tenants or only for some.
 
 use roadstead_class::{check, warnings};
+use serde_json::json;
 
 use crate::fixtures::{class_of, workload};
-use crate::refusals::{problems, roomy};
+use crate::refusals::{problems, roomy, with};
 
 fn named(kind: &str, name: &str) -> String {
     workload(kind, "").replace("metadata: {name: web}", &format!("metadata: {{name: '{name}'}}"))
@@ -54,4 +55,10 @@ fn names_and_labels_at_their_limits_are_accepted() {
     for manifests in longest.into_iter().chain(["", "{{ tenant.name }}", "{{ namespace }}"].map(labelled)) {
         assert_eq!(warned(&manifests), [""; 0]);
     }
+}
+
+#[test]
+fn a_key_of_a_secret_that_kubernetes_refuses_is_refused() {
+    let found = problems(with("secrets", json!([{"name": "db", "generate": {"..data": 32}}])), &workload("Deployment", ""));
+    assert!(matches!(&found[..], [only] if only.contains("refuses the key")), "{found:?}");
 }
