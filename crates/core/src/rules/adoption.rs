@@ -2,7 +2,10 @@
 
 use super::conflict::{Operation, check_free};
 use super::tenant::find_tenant;
-use crate::model::{AdoptionControl, FeatureLevel, Kind, Name, Phase, Rejection, Tenant, TenantSpec, TroubleKind, in_use, invalid};
+use crate::model::{
+    AdoptionControl, Binding, FeatureLevel, Kind, Name, ObservedPhase, Phase, Rejection, Tenant, TenantSpec, Trouble, TroubleKind, in_use,
+    invalid,
+};
 use crate::state::State;
 
 /// Refuses a namespace that a request gives to a new tenant, or changes. `stored` is the tenant's present spec.
@@ -21,15 +24,30 @@ pub(crate) fn check_control(state: &State, name: &Name, control: AdoptionControl
     if tenant.spec.adoption.is_none() && !is_restoring {
         return Err(in_use(Kind::Tenant, name.as_str(), "it was not adopted with its namespace"));
     }
-    // The agent cannot delete a namespace that has lost its label, as after the restore of a backup from before its release.
-    let is_stuck = state.level() >= FeatureLevel::OPERATED_DATA
-        && tenant.old_copies.is_empty()
-        && state.trouble_of(tenant.id).is_some_and(|trouble| matches!(trouble.kind, TroubleKind::Blocked | TroubleKind::VolumeLost));
-    let operation = match (control, tenant.phase) {
-        (AdoptionControl::GiveBack, Phase::Releasing { .. } | Phase::Purging { .. }) if is_stuck && !is_restoring => return Ok(tenant),
-        (AdoptionControl::GiveBack, _) => Operation::GiveBack,
-        (AdoptionControl::Confine(_), _) => Operation::Confine,
+    let operation = match control {
+        AdoptionControl::GiveBack if is_deletion_stuck(state, &tenant) && !is_restoring => return Ok(tenant),
+        AdoptionControl::GiveBack => Operation::GiveBack,
+        AdoptionControl::Confine(_) => Operation::Confine,
     };
     check_free(state, &tenant, operation)?;
     Ok(tenant)
+}
+
+/// Whether no agent can remove anything more of a deleted tenant. An agent cannot delete a namespace that has lost its label or was adopted
+/// again, as after the restore of a backup from before its release.
+fn is_deletion_stuck(state: &State, tenant: &Tenant) -> bool {
+    let is_blocking = |trouble: &Trouble| matches!(trouble.kind, TroubleKind::Blocked | TroubleKind::VolumeLost);
+    let is_blocked =
+        |place: Binding| state.facts_in(tenant, place.cluster).and_then(|facts| facts.trouble.as_ref()).is_some_and(is_blocking);
+    let is_stuck = match tenant.phase {
+        Phase::Releasing { .. } | Phase::Purging { .. } => {
+            state.level() >= FeatureLevel::OPERATED_DATA && state.trouble_of(tenant.id).is_some_and(is_blocking)
+        }
+        Phase::Moving(moving) if tenant.phase.is_purged() && state.level() >= FeatureLevel::STUCK_PURGES => {
+            let sides = [(moving.source, moving.source_seen), (moving.target, moving.target_seen)];
+            sides.iter().all(|(place, seen)| *seen == Some(ObservedPhase::Absent) || is_blocked(*place))
+        }
+        Phase::Pending { .. } | Phase::Bound { .. } | Phase::Moving(_) | Phase::Retained { .. } => false,
+    };
+    is_stuck && tenant.old_copies.is_empty()
 }

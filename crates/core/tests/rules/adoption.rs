@@ -1,9 +1,13 @@
 //! Tests that an adopted tenant keeps its namespace and the names of its volumes, and when it can be given back.
 
+use super::moving_fleet::{OPTIONS, advance_to, cluster_of, fleet_with_movers, moving, observe};
 use crate::common::*;
 use roadstead_core::model::AdoptionControl::{Confine, GiveBack};
 use roadstead_core::model::intent::TenantIntent;
-use roadstead_core::model::{Ask, Bytes, Command, FeatureLevel, Rejection, TenantSpec, TroubleKind, VolumeSpec};
+use roadstead_core::model::migration::{Side, Stage};
+use roadstead_core::model::{
+    Ask, Bytes, Command, FeatureLevel, Observation, ObservedFacts, ObservedPhase, Rejection, TenantSpec, TroubleKind, VolumeSpec,
+};
 use roadstead_core::rules::intent;
 
 fn fleet_at(level: FeatureLevel) -> Fleet {
@@ -78,4 +82,39 @@ fn an_adopted_tenant_whose_purge_is_stuck_is_given_back() {
     fleet.must(give_back());
     assert!(fleet.state.tenant("a").is_none());
     fleet.check();
+}
+
+/// The agent of one side reports that the tenant's namespace has been adopted again.
+fn report_taken_namespace(fleet: &mut Fleet, side: Side) {
+    let trouble = Some((TroubleKind::Blocked, "the name of its namespace is taken".to_owned()));
+    let seen = ObservedFacts { id: fleet.tenant("a").id, epoch: moving(fleet).binding(side).epoch, volumes: Vec::new(), trouble };
+    let report = report(&cluster_of(fleet, side), None, Vec::new());
+    fleet.must(Ask::Observe(Box::new(Observation { report, tenants: vec![seen], info: None })));
+}
+
+#[test]
+fn a_purge_that_is_stuck_in_a_move_ends_when_neither_cluster_can_remove_more() {
+    let give_back = || Ask::ControlAdoption(name("a"), GiveBack);
+    for (stage, left, kept) in [(Stage::PreCopy, Side::Target, Side::Source), (Stage::Soak, Side::Source, Side::Target)] {
+        for is_kept_removed in [false, true] {
+            let mut fleet = fleet_with_movers();
+            fleet.must(adopt(adopted("a")));
+            fleet.observe("a", ObservedPhase::Running);
+            fleet.must(Ask::MoveTenant { name: name("a"), to: None, options: OPTIONS });
+            advance_to(&mut fleet, stage);
+            fleet.must(Ask::ReleaseTenant { name: name("a"), purge: true, expected: None });
+            fleet.settle();
+            report_taken_namespace(&mut fleet, left);
+            assert!(matches!(fleet.refused(give_back()), Rejection::InUse { .. }), "the other agent is still deleting");
+            if is_kept_removed {
+                observe(&mut fleet, kept, ObservedPhase::Absent);
+            } else {
+                report_taken_namespace(&mut fleet, kept);
+            }
+            fleet.settle();
+            fleet.must(give_back());
+            assert!(fleet.state.tenant("a").is_none());
+            fleet.check();
+        }
+    }
 }
