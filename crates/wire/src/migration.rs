@@ -117,9 +117,11 @@ pub fn wire(state: &State, tenant: &Tenant, now: Timestamp, cluster_name: &dyn F
         }),
         gate_problem: gate_problem.unwrap_or_default(),
         measured_stop: record.measured_stop(&moving).map(wire_duration),
+        old_volume_lost: moving.stage.is_switched()
+            && record.other_facts.trouble.as_ref().is_some_and(|it| it.kind == TroubleKind::VolumeLost),
         copied_until: record.copied_until.map(wire_timestamp),
         predicted_copy: record.predicted_copy().map(wire_duration),
-        source_trouble: if moving.stage.is_switched() { trouble_of_old_place(record) } else { record.source.trouble.clone() },
+        source_trouble: if moving.stage.is_switched() { trouble_of_old_place(record, &moving) } else { record.source.trouble.clone() },
         target_trouble: if moving.stage.is_switched() { String::new() } else { record.target.trouble.clone() },
         troubles: troubles.iter().map(|trouble| wire_trouble(trouble, cluster_name(moving.binding(trouble.side).cluster))).collect(),
         in_trouble: is_migration_in_trouble(state, tenant, now),
@@ -144,9 +146,11 @@ fn predicted_end(record: &Migration, progress: &CopyProgress, stop: Option<Milli
 
 /// The trouble in the cluster that a tenant has left. The agent's advice about lost data is replaced, because it assumes that the tenant
 /// should still run in that cluster.
-fn trouble_of_old_place(record: &Migration) -> String {
+fn trouble_of_old_place(record: &Migration, moving: &Moving) -> String {
     let Some(trouble) = &record.other_facts.trouble else { return String::new() };
     match trouble.kind {
+        // The loss is usually the reason for the return, and nothing is left to do about it.
+        TroubleKind::VolumeLost if moving.is_return => String::new(),
         TroubleKind::VolumeLost | TroubleKind::VolumeDeleting | TroubleKind::SecretLost => {
             "in the old cluster: a volume or secret is lost, so the tenant cannot return".to_owned()
         }

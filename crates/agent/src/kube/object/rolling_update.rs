@@ -51,6 +51,11 @@ impl RollingUpdate {
         !pod.deleting && !pod.ended && !pod.revision.is_empty() && pod.revision != self.update
     }
 
+    /// Whether a pod has the present revision.
+    pub(crate) fn is_updated(&self, pod: &SlimPod) -> bool {
+        pod.revision == self.update
+    }
+
     /// Whether the pod with this name would have an old revision again after its deletion.
     pub(crate) fn is_kept_by_partition(&self, name: &str) -> bool {
         let ordinal = name.rsplit_once('-').and_then(|(_, ordinal)| ordinal.parse::<u64>().ok());

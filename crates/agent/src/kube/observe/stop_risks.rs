@@ -41,7 +41,17 @@ fn still_serving(cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendere
     let updated = own.find(|id| holds(id, |live| live.is_replacing_pods || live.keeps_old_pods)).cloned();
     let serves = |id: &ObjectId| cluster.object(ns, id).is_some_and(|live| !live.controlled && is_serving(ns, id, live));
     let id = updated.or_else(|| stale.find(|id| scales(&id.kind) && serves(id)))?;
-    Some(format!("{id} still serves it with pods from before its last change, and the new ones have not become ready"))
+    Some(match evicted_pod(cluster, ns, &id) {
+        Some(pod) => format!("pod {pod} of {id} is ending, and its successor is not ready yet"),
+        None => format!("{id} still serves it with pods from before its last change, and the new ones have not become ready"),
+    })
+}
+
+/// An ending pod of a StatefulSet that has only pods of its present template. The set's status does not count such a pod as updated.
+fn evicted_pod<'a>(cluster: &ClusterState, ns: &'a NamespaceState, id: &ObjectId) -> Option<&'a str> {
+    let (update, owner) = (cluster.object(ns, id)?.rolling_update.as_ref()?, id.to_string());
+    let pods = || ns.pods.iter().filter(|(_, pod)| *pod.owner == *owner);
+    pods().find(|(_, pod)| pod.deleting).filter(|_| pods().all(|(_, pod)| update.is_updated(pod))).map(|(name, _)| &**name)
 }
 
 /// Names a serving pod that might get no node again after a stop: its node is cordoned or tainted, and its volumes may be bound to that node,

@@ -215,7 +215,11 @@ impl Row for v1::Migration {
 
     fn cells(&self, wide: bool) -> Cells {
         let progress = self.progress.unwrap_or_default();
-        let stop = self.predicted_stop.as_ref().map_or_else(|| "-".to_owned(), |stop| duration_from_wire(stop).to_string());
+        let stop = self
+            .measured_stop
+            .as_ref()
+            .or(self.predicted_stop.as_ref())
+            .map_or_else(|| "-".to_owned(), |stop| duration_from_wire(stop).to_string());
         let mut cells = vec![
             self.tenant.clone(),
             self.source.clone(),
@@ -357,6 +361,7 @@ pub(super) fn sentence(migration: &v1::Migration) -> String {
         v1::MigrationStage::Activate if migration.asleep => format!("belongs to {target}, and starts there at its next request"),
         v1::MigrationStage::PreCopy if has_no_copy => format!("{runs} in {source} while {target} prepares to attach its disks"),
         v1::MigrationStage::FinalCopy if has_no_copy => format!("is stopped while its disks are handed over to {target}"),
+        v1::MigrationStage::Soak if migration.old_volume_lost => format!("{runs} in {target}; {source} has lost its old volumes"),
         v1::MigrationStage::Soak if has_no_copy => format!("{runs} in {target} with the same disks; it can still return to {source}"),
         v1::MigrationStage::Cleanup if has_no_copy => {
             format!("{runs} in {target}; {source} deletes its namespace, and leaves the disks alone")

@@ -63,7 +63,7 @@ export function migrationTable(all) {
         look: "text",
         cell: (migration) => [copyBar(migration), h("p.quiet", holdUp(migration)), differences(migration)],
       },
-      { title: "Predicted stop", look: "number", cell: ({ predictedStop }) => duration(predictedStop) },
+      { title: "Stop", look: "number", cell: ({ measuredStop, predictedStop }) => duration(measuredStop ?? predictedStop) },
       { title: "Actions", look: "actions", cell: controls },
     ],
     all,
