@@ -17,6 +17,7 @@ use crate::manifest_text;
 use crate::manifests::{FILE_LIMITS, VERBATIM, named};
 use crate::open_ports::OpenPort;
 use crate::operator_quota;
+use crate::outside;
 use crate::pod_requests::{sum, total_requests};
 use crate::pods;
 use crate::reachability;
@@ -110,6 +111,7 @@ pub fn warnings(class: &Class) -> Vec<Finding> {
     unmounted(class, &rendered).into_iter().for_each(|Finding { field, problem }| findings.add(field, problem));
     secrets::warnings(&class.template.secrets, &mut findings);
     operator_quota::warnings(class, &rendered, &mut findings);
+    outside::warnings(&rendered, &mut findings);
     interpreted_values::warnings(class, &mut findings);
     pods::warnings(&rendered, &mut findings);
     valid_names::warnings(class, &samples[0].values, &mut findings);

@@ -139,7 +139,7 @@ pub(crate) fn misspelling(kind: &str) -> Option<String> {
     }
 }
 
-fn group_of(api_version: &str) -> &str {
+pub(crate) fn group_of(api_version: &str) -> &str {
     api_version.split_once('/').map_or("", |(group, _)| group)
 }
 
@@ -158,6 +158,12 @@ pub(crate) fn beyond(api_version: &str, kind: &str) -> Option<&'static str> {
     }
     let found = BEYOND.iter().find(|(end, kinds, _)| is_of(group, end) && (kinds.is_empty() || kinds.contains(&kind)));
     found.map(|(_, _, why)| *why)
+}
+
+/// Whether a custom resource belongs to a network plugin or to an entry. Their controllers also create such resources in tenants' namespaces.
+pub(crate) fn configures_network(api_version: &str, kind: &str) -> bool {
+    let is_in = |end: &str, kinds: &[&str]| is_of(group_of(api_version), end) && (kinds.is_empty() || kinds.contains(&kind));
+    BEYOND.iter().any(|(end, kinds, why)| is_in(end, kinds) && [POLICIES, ROUTES].contains(why))
 }
 
 /// Whether [`crate::check()`] refuses a custom resource, given its API group and plural name. Recognises only regular plurals.

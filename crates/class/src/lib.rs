@@ -61,6 +61,7 @@ mod reachability;
 mod unkept;
 mod volume_use;
 mod operator_quota;
+mod outside;
 mod interpreted_values;
 mod samples;
 mod valid_names;
@@ -93,12 +94,13 @@ pub use names::{
     first_name, may_be_namespace_of, namespace_for, namespace_of,
 };
 pub use nearest::closest_name;
+pub use outside::{HARMLESS_DELETION, SCALER_PAUSE, is_known_scaler, may_reach_outside};
 pub use pod_requests::{pod_size, total_requests};
 pub use quantity::{QuantityError, WrittenQuantity, suffix_factor};
 pub use references::{PROVIDED, reads, reads_at_start, reads_if_present, required_secrets};
 pub use render::certificates::{ISSUED_LABEL, SOLVER_LABEL, certificate_name};
 pub use render::escapes::ESCAPED_ANNOTATION;
-pub use render::forwarder::{FORWARDER, FORWARDER_CERTIFICATES, FORWARDER_PORT, FORWARDER_REQUEST};
+pub use render::forwarder::{FORWARDER, FORWARDER_CERTIFICATES, FORWARDER_LABEL, FORWARDER_PORT, FORWARDER_REQUEST};
 pub use render::gate::{GATE_ORDER, lead_to_origin};
 pub use render::gated::{GATE, GATE_CONTROL_PORT, GATE_LABEL, GATE_ORIGIN, origin_of};
 pub use render::shared_gate::{GATE_NAMESPACE, SHARED_GATE, SHARED_GATE_FOLDER, SHARED_GATE_POLICY, SHARED_GATE_READY_PORT};

@@ -135,6 +135,7 @@ fn copy(wire: &v1::CopyIntent) -> Result<CopyIntent, Unknown> {
         forward_to: wire.forward_to.as_ref().map(|entry| entry.addresses.clone()),
         quiet_time: wire.quiet_time.and_then(|time| u64::try_from(std::time::Duration::try_from(time).ok()?.as_millis()).ok()).map(Millis),
         reattach: wire.reattach.as_ref().map(reattach).transpose()?,
+        is_purged: wire.purged,
     })
 }
 
@@ -158,6 +159,7 @@ fn wire_copy(copy: &CopyIntent) -> v1::CopyIntent {
         forward_to: copy.forward_to.clone().map(|addresses| v1::ClusterEntry { addresses }),
         quiet_time: copy.quiet_time.map(wire_duration),
         reattach: copy.reattach.as_ref().map(wire_reattach),
+        purged: copy.is_purged,
     }
 }
 

@@ -68,6 +68,7 @@ fn an_intent_stays_the_same() {
         forward_to: Some(v1::ClusterEntry { addresses: vec!["entry.example".into()] }),
         quiet_time: Some(crate::values::wire_duration(roadstead_core::model::Millis(90_500))),
         reattach: Some(v1::ReattachIntent { peer: "eu-2".into(), volumes: vec!["data".into()] }),
+        purged: true,
     };
     let wire = v1::TenantIntent {
         backup: None,

@@ -25,7 +25,9 @@ async fn an_api_server_admits_imported_classes_and_agrees_with_the_checks() -> R
         let (class, _) = roadstead(&["class", "import", "--name", "app"], &file)?;
         let name = file.file_stem().unwrap_or_default().to_string_lossy();
         let (objects, warnings) = render(plane.folder(), &name, &class)?;
-        let is_expected = |warning: &str| warning.contains("has no issuer") || warning.contains("nothing stops the pods of Database/");
+        let is_expected = |warning: &str| {
+            ["has no issuer", "nothing stops the pods of Database/", "a move deletes its old copy"].iter().any(|it| warning.contains(it))
+        };
         ensure!(warnings.lines().all(is_expected), "{name}: {warnings}");
         admit(&client, &objects).await.with_context(|| format!("{name} is not admitted"))?;
     }

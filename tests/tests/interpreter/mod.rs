@@ -14,6 +14,7 @@ mod stopping;
 mod pruning;
 mod given_secrets;
 mod move_obstacles;
+mod outside;
 mod successors;
 mod shared_disks;
 mod lost_state;

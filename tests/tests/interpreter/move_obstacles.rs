@@ -32,6 +32,7 @@ pub(crate) fn on_side(mut tenant: DesiredTenant, side: Side, relay: &str, leave:
         leave,
         forward_to: None,
         quiet_time: None,
+        is_purged: false,
         reattach: None,
     });
     tenant

@@ -72,6 +72,7 @@ impl Site {
             leave,
             forward_to: None,
             quiet_time: None,
+            is_purged: false,
             reattach,
         });
         Ok(tenant)

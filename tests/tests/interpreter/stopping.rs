@@ -473,7 +473,7 @@ async fn stop_after_a_cancelled_stop(within: Duration) -> Result<Option<(Option<
     let writes = world.writes();
     job.intent.role = Role::Run;
     world.until_reason(&job, runs).await?;
-    assert_eq!(world.writes(), writes, "the agent has undone a step that was never carried out");
+    assert_eq!(world.writes(), writes + 1, "the agent only unlocks the namespace, and undoes no step that was never carried out");
     until("the time limit of the cancelled stop has passed", || async {
         ensure!(began.elapsed() > within, "{:?} have passed", began.elapsed());
         Ok(())

@@ -77,6 +77,7 @@ pub use self::disks::marks::DISK_LABEL;
 pub use self::drift::Drift;
 pub use self::gates::SHARED_PORTS;
 pub use self::kind::Kind;
+pub use self::object::labels::{MOVES_LABEL, OUTSIDE_ANNOTATION, STOPPED_LABEL};
 pub use self::object::ready::not_ready;
 pub use self::secret_key::KEY_SECRET;
 
@@ -193,6 +194,7 @@ impl Interpreter for KubeInterpreter {
             seen.stopped = false;
             seen.stop_blocker.get_or_insert(why);
         }
+        seen.intrusion = observe::lock::intrusion(&self.writer.store.read(), desired);
         // PersistentVolumes outlive their namespace, so they are not part of its cached comparison.
         seen.disks = disks::observe(&self.writer.store.read(), desired);
         seen.warning = seen.warning.take().or_else(|| disks::warning(&self.writer.store.read(), desired));

@@ -100,6 +100,7 @@ async fn before_copy(
                 |cluster: &ClusterState| Some(foreign_work(cluster, cluster.namespaces.get(&namespace_of(desired))?)?.to_string());
             checks.push(Ok(Vec::from_iter(foreign(&writer.store.read()))));
             checks.push(foreign_cron_jobs(writer, desired).await);
+            checks.push(Box::pin(TenantWork::new(writer, desired).outside_obstacles()).await);
             if desired.intent.role == Role::Run {
                 checks.push(TenantWork::new(writer, desired).exec_refusal().await.map(Vec::from_iter));
             }

@@ -292,6 +292,7 @@ pub(super) fn leaving(stage: Stage) -> CopyIntent {
         leave: Vec::new(),
         forward_to: (Stage::Quiesce..=Stage::Soak).contains(&stage).then(Vec::new),
         quiet_time: None,
+        is_purged: false,
         reattach: None,
     }
 }

@@ -25,7 +25,7 @@ pub const FORWARDER_PORT: u16 = 8080;
 /// each file name begins with the name of its Secret.
 pub const FORWARDER_CERTIFICATES: &str = "/certificates";
 /// The label that selects the forwarder's pod.
-const LABEL: &str = "roadstead.dev/forwarder";
+pub const FORWARDER_LABEL: &str = "roadstead.dev/forwarder";
 /// The user and group of the image.
 const USER: u32 = 65532;
 /// What the pod requests: cpu in millicores, and memory in bytes.
@@ -38,7 +38,8 @@ impl Renderer<'_> {
     /// The forwarder's objects. Without a usable address, its Service has no pods, so the entry answers with status 503.
     pub(super) fn forwarder(&self, addresses: &[String]) -> Result<Vec<Manifest>, RenderError> {
         let ports = json!([{"name": "http", "protocol": "TCP", "port": FORWARDER_PORT, "targetPort": FORWARDER_PORT}]);
-        let mut objects = vec![self.own("v1", "Service", FORWARDER, json!({"spec": {"selector": {LABEL: "true"}, "ports": ports}}))];
+        let mut objects =
+            vec![self.own("v1", "Service", FORWARDER, json!({"spec": {"selector": {FORWARDER_LABEL: "true"}, "ports": ports}}))];
         if self.gke_ingress_class().is_some() {
             // Otherwise GKE's controller needs a NodePort.
             objects[0].body["metadata"]["annotations"]["cloud.google.com/neg"] = json!(r#"{"ingress": true}"#);
@@ -60,7 +61,7 @@ impl Renderer<'_> {
             rules.extend(self.egress_to_dns()?);
         }
         let spec = json!({
-            "podSelector": {"matchLabels": {LABEL: "true"}},
+            "podSelector": {"matchLabels": {FORWARDER_LABEL: "true"}},
             "policyTypes": ["Ingress", "Egress"],
             "ingress": [{"from": self.entry_peers()?, "ports": [{"protocol": "TCP", "port": FORWARDER_PORT}]}],
             "egress": rules,
@@ -85,7 +86,7 @@ impl Renderer<'_> {
         let requests = json!({"cpu": format!("{}m", cpu.min(largest.cpu.0)), "memory": bytes_text(memory.min(largest.memory.0))});
         let args = addresses.iter().map(|address| format!("--to={address}")).collect();
         let pod = self.proxy_pod(image, ("forwarder", "forward"), args, &requests, GRACE_S);
-        self.proxy_deployment(FORWARDER, LABEL, &pod)
+        self.proxy_deployment(FORWARDER, FORWARDER_LABEL, &pod)
     }
 
     /// A pod without rights that runs `roadstead VERB`.

@@ -176,6 +176,7 @@ pub(crate) fn leaving(tenant: &TenantIntent, stage: Stage, forward_to: Option<Ve
         leave: Vec::new(),
         forward_to,
         quiet_time: None,
+        is_purged: false,
         reattach: None,
     }
 }

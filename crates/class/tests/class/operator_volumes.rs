@@ -63,7 +63,7 @@ fn an_operator_gets_time_to_report_that_a_version_does_not_work() {
 fn undeclared_storage_of_a_custom_resource_gives_a_warning() {
     let found = warnings(&class_of(spec(json!([]), "0Gi", 0), DATABASE).unwrap());
     assert!(
-        matches!(&found[..], [only] if only.problem.contains("Database/books: seems to need 10Gi of storage (claims: 2)")),
+        matches!(&found[..], [first, _outside] if first.problem.contains("Database/books: seems to need 10Gi of storage (claims: 2)")),
         "{found:?}"
     );
 }

@@ -1,6 +1,6 @@
 //! Tests that classes are refused if they have effects outside of the tenant's namespace, or contain objects that Roadstead creates itself.
 
-use roadstead_class::{check, render};
+use roadstead_class::{check, render, warnings};
 use serde_json::json;
 
 use crate::fixtures::{self, class_of, workload};
@@ -54,6 +54,24 @@ fn other_custom_resources_are_allowed() {
     ] {
         assert_eq!(problems(roomy(), &format!("{{apiVersion: {api}, kind: {kind}, metadata: {{name: x}}}}")), Vec::<String>::new());
     }
+}
+
+#[test]
+fn resources_that_may_delete_something_outside_and_unknown_scalers_are_named() {
+    let named = |api: &str, kind: &str, annotations: &str, spec: &str| {
+        let manifest =
+            format!("{{apiVersion: {api}, kind: {kind}, metadata: {{name: x, annotations: {{{annotations}}}}}, spec: {{{spec}}}}}");
+        let class = class_of(roomy(), &manifest).unwrap();
+        assert_eq!(check(&class), []);
+        warnings(&class).iter().map(ToString::to_string).collect::<Vec<_>>().concat()
+    };
+    let (harmless, scales) = ("moves.roadstead.dev/deletion: harmless", "scaleTargetRef: {name: web}");
+    assert!(named("rds.services.k8s.aws/v1alpha1", "DBInstance", "", "").contains("DBInstance/x: a move deletes its old copy"));
+    assert!(named("external-secrets.io/v1", "PushSecret", "", "").contains(harmless));
+    assert!(named("scalers.example.com/v1", "Scaler", harmless, scales).starts_with("spec.quiesce.steps: nothing pauses Scaler/x"));
+    assert_eq!(named("rds.services.k8s.aws/v1alpha1", "DBInstance", harmless, ""), "");
+    assert_eq!(named("keda.sh/v1alpha1", "ScaledObject", "", scales), "");
+    assert_eq!(named("postgresql.cnpg.io/v1", "Pooler", "", ""), "");
 }
 
 #[test]

@@ -314,7 +314,7 @@ fn policy_outside(moves: Option<&MoveSettings>) -> Value {
     policy(OUTSIDE, &why, &constraints, &variables, &validations)
 }
 
-fn binding(policy: &str) -> Value {
+pub(super) fn binding(policy: &str) -> Value {
     json!({
         "apiVersion": "admissionregistration.k8s.io/v1",
         "kind": "ValidatingAdmissionPolicyBinding",

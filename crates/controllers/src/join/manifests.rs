@@ -6,7 +6,7 @@ use super::names::IMAGE;
 use super::needs::ClassNeeds;
 use super::settings::AgentSettings;
 use super::spec::{AgentSpec, Certificate};
-use super::{admission, rights, workload};
+use super::{admission, rights, stopped, workload};
 
 impl AgentSpec {
     /// The agent of `cluster`, without rights from an earlier `join`.
@@ -41,6 +41,7 @@ impl AgentSpec {
             all.push(roadstead_agent::kube::copies::manifests::priority_class());
         }
         all.extend(admission::manifests(self.privileged, self.moves.settings(&self.image, &self.site).as_ref()));
+        all.extend(stopped::manifests());
         all.extend(rights::manifests(self));
         all.extend(workload::manifests(self));
         all

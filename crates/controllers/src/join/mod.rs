@@ -4,8 +4,9 @@
 //! - the input: [`names`], [`site`] (storage, routing and DNS of the cluster), [`capacity`] (that the agent cannot detect), [`behaviour`],
 //!   [`moves`], [`references`] (objects that must exist in the cluster), [`needs`] (rights and storage that classes need), [`issuers`]
 //!   (whether any replica issues certificates), [`token`], [`rule`] (of a role), [`spec`] (all of them);
-//! - manifests: [`rights`] (RBAC of the agent's account), [`admission`] (policies for the account), [`workload`] (Deployment, Secrets and
-//!   network policies), [`settings`] (from flags, or from an existing agent), `manifests` (all in order);
+//! - manifests: [`rights`] (RBAC of the agent's account), [`admission`] (policies for the account), [`stopped`] (policies for stopped
+//!   tenants), [`workload`] (Deployment, Secrets and network policies), [`settings`] (from flags, or from an existing agent),
+//!   `manifests` (all in order);
 //! - the cluster: [`cluster`] (reads and writes objects), [`kubelet`] (finds the kubelets' folder), [`controller`] (of the entry), [`entry`]
 //!   (sources of traffic), [`https`] (whether the entry can serve certificates), [`adjustments`] (whether the cluster changes resources),
 //!   `dns` (its caches), [`detect`] (all of them), [`rejoin`] (notes about kept and removed settings).
@@ -24,6 +25,7 @@ pub mod spec;
 
 pub mod rights;
 pub mod admission;
+pub mod stopped;
 pub mod workload;
 pub mod settings;
 mod manifests;

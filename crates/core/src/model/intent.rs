@@ -123,6 +123,20 @@ impl TenantIntent {
         is_own_side && matches!(self.role, Role::Run | Role::Stopped)
     }
 
+    /// Whether the tenant outlives its objects in this cluster, so that their deletion must not reach anything outside. False only in a purge.
+    #[must_use]
+    pub fn lives_on(&self) -> bool {
+        let is_left_behind = |copy: &CopyIntent| (copy.side == Side::Target) != copy.stage.is_switched() && !copy.is_purged;
+        self.role != Role::Absent || self.copy.as_ref().is_some_and(is_left_behind)
+    }
+
+    /// Whether the cluster only has the old copy of a tenant that was switched to another cluster.
+    #[must_use]
+    pub fn has_left(&self) -> bool {
+        let is_switched = self.copy.as_ref().is_some_and(|copy| copy.side == Side::Source && copy.stage.is_switched());
+        is_switched && matches!(self.role, Role::Stopped | Role::Absent)
+    }
+
     /// The class with its version, as in `shop@2.0.0`.
     #[must_use]
     pub fn class_version(&self) -> String {
@@ -201,6 +215,8 @@ pub struct CopyIntent {
     pub quiet_time: Option<Millis>,
     /// The volumes that are reattached instead of being copied; `None` if all volumes are copied.
     pub reattach: Option<ReattachIntent>,
+    /// Whether the tenant itself is purged. See [`TenantIntent::lives_on`].
+    pub is_purged: bool,
 }
 
 /// The desired state of one cluster.

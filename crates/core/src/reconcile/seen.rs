@@ -109,6 +109,8 @@ pub struct TenantSeen {
     pub disks: DisksSeen,
     /// Why the tenant is not stopped yet, as a message for people, if that is known.
     pub stop_blocker: Option<String>,
+    /// Names a pod that was started although the tenant is stopped, or that may have changed an old copy, as a message for people.
+    pub intrusion: Option<String>,
     /// A problem that does not keep the tenant from running, as a message for people.
     pub warning: Option<String>,
     /// Whether the tenant proves nothing about its class version, even if it is ready: a Job may still fail, or a workload keeps all its pods

@@ -134,19 +134,13 @@ fn begins_to_leave(wanted: &TenantIntent) -> bool {
     wanted.copy.as_ref().is_some_and(|copy| copy.side == Side::Source && matches!(copy.stage, Stage::Reserve | Stage::PreCopy))
 }
 
-/// Whether the cluster only keeps the old volumes of a tenant that was switched to another cluster.
-fn has_left(wanted: &TenantIntent) -> bool {
-    let is_switched = wanted.copy.as_ref().is_some_and(|copy| copy.side == Side::Source && copy.stage.is_switched());
-    is_switched && matches!(wanted.role, Role::Stopped | Role::Absent)
-}
-
 /// What [`Action::Claim`] records about migrations in the tenant's namespace: whether the volumes receive data, and the epoch in which the tenant was
 /// handed over. The second argument is what the namespace has recorded so far.
 #[must_use]
 pub fn recorded_by_claim(wanted: &TenantIntent, (receiving, handed_over): (bool, Option<Epoch>)) -> (bool, Option<Epoch>) {
     let copy = wanted.copy.as_ref().filter(|_| matches!(wanted.role, Role::Stopped | Role::Absent));
     let is_aborted = copy.is_some_and(|copy| copy.side == Side::Target && !copy.stage.is_switched());
-    let has_left = has_left(wanted);
+    let has_left = wanted.has_left();
     // The volumes of an aborted copy or an aborted return stay incomplete. After a restore, the service must not mistake them for the tenant's
     // latest data.
     let receiving = wanted.role.is_receiver() || (receiving && (is_aborted || has_left));
@@ -229,7 +223,7 @@ fn stop_and_keep(wanted: &TenantIntent, seen: &TenantSeen, mut actions: Vec<Acti
             return Step { actions, condition };
         }
     }
-    if wanted.role != Role::Hold && !has_left(wanted) && wanted.refill.is_none() {
+    if wanted.role != Role::Hold && !wanted.has_left() && wanted.refill.is_none() {
         // Volumes grow only when the tenant runs: a volume that cannot grow must not keep the tenant from being stopped.
         actions.extend(new_volumes(wanted, seen));
     }

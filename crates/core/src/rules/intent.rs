@@ -108,6 +108,7 @@ fn as_source(state: &State, tenant: &Tenant, copy: &OldCopy) -> CopyIntent {
         forward_to: routes::forward_to(state, tenant, copy.binding.cluster),
         quiet_time: routes::quiet_time(state, tenant, copy.binding.cluster),
         reattach: ReattachIntent::of_choices(copy.successor.1.clone(), &copy.choices),
+        is_purged: tenant.phase.is_purged(),
     }
 }
 
@@ -129,6 +130,7 @@ fn copy_of(state: &State, tenant: &Tenant, cluster: ClusterId) -> Option<CopyInt
         forward_to: routes::forward_to(state, tenant, cluster),
         quiet_time: routes::quiet_time(state, tenant, cluster),
         reattach: reattach_intent(state, tenant.id, moving.stage, other),
+        is_purged: tenant.phase.is_purged(),
     })
 }
 
@@ -161,6 +163,7 @@ pub fn of_planned_move(state: &State, tenant: &Tenant, target: ClusterId, side: 
         forward_to: None,
         quiet_time: None,
         reattach: None,
+        is_purged: false,
     });
     Some(intent)
 }

@@ -428,6 +428,7 @@ fn purging_a_tenant_after_the_switch_deletes_the_volumes_in_both_clusters() {
         delete(&mut fleet, true);
         assert_eq!(roles(&fleet), (Role::Absent, Role::Absent), "{stage:?}");
         assert!(intent(&fleet, Side::Source).removal_approved && !intent(&fleet, Side::Target).removal_approved);
+        assert!(!intent(&fleet, Side::Source).lives_on() && !intent(&fleet, Side::Target).lives_on());
         assert!(matches!(fleet.refused(Ask::UndeleteTenant { name: name("a") }), Rejection::InUse { .. }));
         fleet.settle();
         observe(&mut fleet, Side::Source, Absent);

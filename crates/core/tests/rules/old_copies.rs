@@ -149,6 +149,7 @@ fn each_old_copy_is_deleted_when_its_own_soak_time_ends() {
         assert_eq!(role_in(&fleet, cluster), Some(Role::Stopped));
         pass(&mut fleet, 1);
         assert!(intent_in(&fleet, cluster).is_some_and(|wanted| wanted.role == Role::Absent && wanted.removal_approved));
+        assert!(intent_in(&fleet, cluster).is_some_and(|wanted| wanted.lives_on()));
         assert_eq!(used(&fleet, cluster).1, 10, "it counts until the agent has deleted it");
         report_in(&mut fleet, cluster, Absent);
         assert_eq!((role_in(&fleet, cluster), used(&fleet, cluster)), (None, (0, 0)));

@@ -258,6 +258,10 @@ fn trouble(status: &TenantStatus<'_>, cluster: &str, accepted: Option<&Trouble>,
             let stays_awake = || status.sleep_obstacle.map(|why| format!("it cannot sleep: {why}"));
             restart.or_else(|| status.seen.warning.clone().or_else(stays_awake).map(|why| (TroubleKind::Warning, why)))
         }
+        // Only a blocked source puts a migration in trouble. Before the switch, that kind would abort the move.
+        Condition::Stopped | Condition::Progressing(_) if let Some(why) = &status.seen.intrusion => {
+            Some((if status.intent.has_left() { TroubleKind::Blocked } else { TroubleKind::Waits }, why.clone()))
+        }
         // Without this warning, a roll-out could give a hibernated tenant an older version than its data has.
         Condition::Stopped if status.intent.copy.as_ref().is_none_or(|copy| (copy.side, copy.stage) == (Side::Target, Stage::Soak)) => {
             reconcile::undone_class_change(status.intent, status.seen).map(|why| (TroubleKind::Warning, why))
@@ -277,6 +281,10 @@ fn trouble(status: &TenantStatus<'_>, cluster: &str, accepted: Option<&Trouble>,
         Condition::Progressing(_) if is_routine(status) && now.since(waits.get(id, now).since) < USUAL_STOP => None,
         Condition::Progressing(why) => waits.waiting(id, why, accepted, now),
         Condition::Late(why) => Some(waits.paced(id, (TroubleKind::Blocked, why), accepted, now)),
+        Condition::VolumeLost(name) if status.intent.is_at(Side::Target, Stage::Soak) && !status.intent.reattaches(name.as_str()) => {
+            let what = if status.intent.restore.has_unlisted_data { "its namespace".to_owned() } else { format!("volume {name}") };
+            Some((TroubleKind::VolumeLost, lost_in_soak(&what)))
+        }
         Condition::VolumeLost(_) if status.intent.restore.has_unlisted_data => Some((
             TroubleKind::VolumeLost,
             "its namespace is gone with its data: the tenant stays stopped; run `roadstead restore`, or purge it".to_owned(),
@@ -318,6 +326,13 @@ fn volume_lost(name: &Name) -> String {
     format!(
         "volume {name} is gone: the tenant stays stopped, and gets no empty volume; run `roadstead restore`, or before you purge it, \
          copy its PersistentVolume into a new tenant"
+    )
+}
+
+fn lost_in_soak(what: &str) -> String {
+    format!(
+        "{what} is gone: the tenant stays stopped; `roadstead migration revert` starts it with the data from before its move, and \
+         `roadstead restore` with a backup"
     )
 }
 
@@ -382,7 +397,9 @@ mod tests {
         let name = Name::new(&"c".repeat(63)).expect("the name is valid");
         let held_back = held_back(name.as_str());
         assert!(held_back.contains(&format!("roadstead allow-removals {name} --count N")));
-        for message in [held_back, volume_lost(&name), volume_being_deleted(&name), secret_lost(&name)] {
+        for message in
+            [held_back, volume_lost(&name), lost_in_soak(&format!("volume {name}")), volume_being_deleted(&name), secret_lost(&name)]
+        {
             assert!(message.len() <= MAX_WHY_BYTES, "{}: {message}", message.len());
         }
     }

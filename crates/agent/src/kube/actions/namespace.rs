@@ -9,8 +9,9 @@ use serde_json::json;
 use super::work::TenantWork;
 use crate::interpreter::Failed;
 use crate::kube::errors;
-use crate::kube::object::labels::{CLASS_MARK, HANDED_OVER, RECEIVING, parse_epoch};
+use crate::kube::object::labels::{CHANGED_BY, CLASS_MARK, HANDED_OVER, RECEIVING, parse_epoch};
 use crate::kube::object::managed_fields::MANAGER;
+use crate::kube::observe::lock::changed_volumes;
 use crate::kube::observe::namespace::namespace_body;
 use crate::kube::record::{self, Record, core_object};
 use crate::kube::requests::{call, call_opt};
@@ -94,6 +95,10 @@ impl TenantWork<'_> {
     /// Deletes the namespace with everything in it, if it is claimed for the tenant in this epoch.
     pub(super) async fn delete_namespace(&self) -> Result<(), Failed> {
         let Some(existing) = self.prepare_deletion().await? else { return Ok(()) };
+        if let Err(failed) = Box::pin(self.check_outside()).await {
+            // The copy may stay for long, and an earlier agent may have stopped it.
+            return self.lock().await.and(Err(failed));
+        }
         let id = core_object("Namespace", &self.namespace);
         // The resource version makes the deletion fail if another agent has claimed the namespace since this agent read it.
         let same = Preconditions { uid: existing.metadata.uid, resource_version: existing.metadata.resource_version };
@@ -122,7 +127,8 @@ impl TenantWork<'_> {
         Ok(())
     }
 
-    /// Reads the namespace, checks its claim, and protects shared disks. `None` if the namespace is gone, or is being deleted.
+    /// Reads the namespace, checks its claim, and protects changed volumes and shared disks. `None` if the namespace is gone,
+    /// or is being deleted.
     async fn prepare_deletion(&self) -> Result<Option<DynamicObject>, Failed> {
         let id = core_object("Namespace", &self.namespace);
         let existing = call_opt(&id.to_string(), self.writer.api(&id, "")?.1.get(&self.namespace)).await?;
@@ -134,6 +140,9 @@ impl TenantWork<'_> {
                 "namespace {} is not claimed for tenant {} in epoch {}",
                 self.namespace, self.desired.intent.id, self.desired.intent.epoch
             )));
+        }
+        if let Some(pod) = existing.annotations().get(CHANGED_BY).filter(|_| self.desired.intent.lives_on()) {
+            return Err(Failed::Refused(changed_volumes(&self.namespace, pod)));
         }
         self.settle_disks_for_deletion().await?;
         Ok(Some(existing))

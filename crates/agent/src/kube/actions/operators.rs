@@ -52,6 +52,7 @@ impl TenantWork<'_> {
     /// Deletes the [`Self::operated`] resources, but not their claims, nor the Secrets that a restore saves.
     pub(super) async fn delete_operated(&self) -> Result<(), Failed> {
         for (id, live) in self.operated().iter().filter(|(id, live)| may_delete(id, live)) {
+            Box::pin(self.check_outside_of(id)).await?;
             self.keep_claims_of(id).await?;
             if self.desired.intent.restore.stops_for_restore {
                 self.keep_secrets_of(&live.uid).await?;

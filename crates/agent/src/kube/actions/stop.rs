@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use roadstead_class::{ObjectId, Rendered, StopStep, scales};
+use roadstead_class::{ObjectId, Rendered, SCALER_PAUSE, StopStep, is_known_scaler, scales};
 use roadstead_core::model::Role;
 use roadstead_core::model::intent::{TenantIntent, VolumeIntent};
 use roadstead_core::reconcile::{Action, Part, TenantSeen, VolumeSeen};
@@ -24,6 +24,8 @@ use crate::kube::store::ClusterState;
 enum StopChange {
     /// Sets a field of `spec`.
     Set(&'static str, Value),
+    /// Sets the annotation [`SCALER_PAUSE`].
+    Pause,
     Delete,
 }
 
@@ -35,7 +37,8 @@ fn stop_change(id: &ObjectId, live: &LiveObject) -> Option<StopChange> {
         // A Job that has finished is not changed.
         "Job" => (StopChange::Set("suspend", json!(true)), live.held_stopped || live.deleting || live.stopped),
         "HorizontalPodAutoscaler" | "DaemonSet" | "Pod" => (StopChange::Delete, !may_delete(id, live)),
-        // Other kinds start no pods.
+        _ if is_known_scaler(id) => (StopChange::Pause, live.held_stopped || live.deleting),
+        // The lock of the namespace keeps other kinds from starting pods.
         _ => return None,
     };
     (!is_done).then_some(change)
@@ -66,6 +69,7 @@ impl TenantWork<'_> {
                     || self.gives_up_on_operators() && self.operated().iter().any(|(id, live)| may_delete(id, live));
                 let has_pods = || !self.pods_to_delete().is_empty() || !self.skipped_pods().is_empty();
                 self.may_have_recorded_match(Part::Workloads)
+                    || self.needs_lock()
                     || has_steps
                     || has_resource
                     || is_running()
@@ -109,7 +113,9 @@ impl TenantWork<'_> {
         self.record_vanished().await?;
         let workloads = self.existing(Part::Workloads);
         // These come first: an autoscaler would scale a workload up again, and a Job could fail for good when its database stops.
-        for (id, live) in workloads.iter().filter(|(id, _)| matches!(id.kind.as_str(), "HorizontalPodAutoscaler" | "Job")) {
+        for (id, live) in
+            workloads.iter().filter(|(id, _)| is_known_scaler(id) || matches!(id.kind.as_str(), "HorizontalPodAutoscaler" | "Job"))
+        {
             self.stop_object(id, live).await?;
         }
         for (id, live) in workloads.iter().filter(|(id, live)| may_have_runs(id, live)) {
@@ -208,11 +214,22 @@ impl TenantWork<'_> {
         match stop_change(id, live) {
             None => Ok(()),
             Some(StopChange::Delete) => self.writer.delete(id, &self.namespace, live).await,
+            // A step of the class takes the place of the pause, because both would be fields of the same manager.
+            Some(StopChange::Pause) if self.rendered().is_ok_and(|it| it.stop_patches().any(|(patched, _)| patched == id)) => Ok(()),
+            Some(StopChange::Pause) => {
+                let (annotation, value) = SCALER_PAUSE;
+                let metadata = json!({ "name": id.name, "uid": live.uid, "annotations": { annotation: value } });
+                let body = json!({ "apiVersion": id.api_version, "kind": id.kind, "metadata": metadata });
+                self.writer.apply(id, &self.namespace, &body, STOP_MANAGER).await.map(drop)
+            }
             Some(StopChange::Set(field, value)) => {
+                self.name_scaler(id).await?;
                 self.note_before_stop(id, field).await?;
                 let spec = json!({ field: value });
                 let body = json!({ "apiVersion": id.api_version, "kind": id.kind, "metadata": { "name": id.name }, "spec": spec });
-                self.writer.apply(id, &self.namespace, &body, STOP_MANAGER).await.map(drop)
+                self.writer.apply(id, &self.namespace, &body, STOP_MANAGER).await?;
+                self.note_scaled_down(id);
+                Ok(())
             }
         }
     }

@@ -9,10 +9,17 @@ pub(crate) const RECEIVING: &str = "roadstead.dev/receiving";
 pub(crate) const HANDED_OVER: &str = "roadstead.dev/handed-over";
 /// The annotation with the tenant's [`roadstead_core::reconcile::ClassMark`].
 pub(crate) const CLASS_MARK: &str = "roadstead.dev/class-changed";
+/// The label of a locked namespace, in which the API server refuses the tenant's pods. See `actions::lock`.
+pub const STOPPED_LABEL: &str = "roadstead.dev/stopped";
+/// The annotation of a locked namespace that names a resource whose finalizer might delete something outside. The API server lets only
+/// the agent delete such a namespace.
+pub const OUTSIDE_ANNOTATION: &str = "roadstead.dev/outside";
+/// The annotation of an old copy's namespace that names a pod that may have written to its volumes after the switch.
+pub(crate) const CHANGED_BY: &str = "roadstead.dev/changed-by";
 /// The start of every holder's name, and the name of the holders' PriorityClass.
 pub const HOLDER: &str = "roadstead-holder";
 /// The label that names the tenant of a holder or mover. This label does not make a pod a part of the tenant.
-pub(crate) const MOVES_LABEL: &str = "roadstead.dev/moves";
+pub const MOVES_LABEL: &str = "roadstead.dev/moves";
 /// The start of the keys under which a holder has the labels of the tenant's pod.
 pub(super) const HOLDER_LABELS: &str = "holder.roadstead.dev/";
 /// Annotation with UIDs of pods, separated by commas. A namespace lists its holders. A mover lists the pods whose volumes it mounts.

@@ -1,10 +1,11 @@
 //! One Kubernetes object: the few facts that the agent keeps in memory.
 //!
-//! Modules in reading order: `labels`, `managed_fields` (the fields that Roadstead manages), `compare` (whether these fields match the
-//! rendered object), `ready` (readiness by kind), `secrets`, `secret_texts`, `pods`, `rolling_update`, `forwarder` (the pods that may run
-//! while a tenant is stopped), `holder_node` (where a moved pod starts), this module, `strategy`, `claim_size`.
+//! Modules in reading order: `labels`, `finalizers`, `managed_fields` (the fields that Roadstead manages), `compare` (whether these
+//! fields match the rendered object), `ready` (readiness by kind), `secrets`, `secret_texts`, `pods`, `rolling_update`, `forwarder` (the
+//! pods that may run while a tenant is stopped), `holder_node` (where a moved pod starts), this module, `strategy`, `claim_size`.
 
 pub(crate) mod labels;
+pub(crate) mod finalizers;
 pub(crate) mod managed_fields;
 pub(crate) mod compare;
 pub(crate) mod ready;
@@ -49,6 +50,8 @@ pub(crate) struct LiveObject {
     pub(crate) held_stopped: bool,
     /// Whether the object has a deletion timestamp.
     pub(crate) deleting: bool,
+    /// See [`finalizers::has_unknown_finalizer`].
+    pub(crate) has_unknown_finalizer: bool,
     /// Why the object is not ready; `None` if it is ready.
     pub(crate) not_ready: Option<Box<str>>,
     /// Types of the conditions whose status is `True`.
@@ -162,6 +165,7 @@ impl LiveObject {
             controlled: owners.into_iter().any(|owner| owner.controller == Some(true)),
             held_stopped: has_stop_fields(&entries),
             deleting: object.metadata.deletion_timestamp.is_some(),
+            has_unknown_finalizer: finalizers::has_unknown_finalizer(&kind.api_version, &kind.kind, &object.metadata),
             not_ready: ready::not_ready(&kind.kind, &live).map(Box::from),
             conditions: ready::true_conditions(&live),
             wants_pods: live["spec"]["replicas"] != 0 && !forwarder::is_deployment(&kind.kind, &live),

@@ -32,6 +32,8 @@ pub(crate) struct SlimPod {
     pub(crate) is_named_holder: bool,
     /// Names of the claims that the pod uses.
     pub(crate) claims: Box<[Box<str>]>,
+    /// Whether the pod may write to one of these claims.
+    pub(crate) may_write: bool,
     pub(crate) node: Option<Box<str>>,
     pub(crate) addresses: Box<[std::net::IpAddr]>,
     /// The keys of the taints that the pod tolerates, apart from those about a node's condition. An empty key stands for all.
@@ -73,6 +75,7 @@ impl SlimPod {
             started: phase == Some("Running"),
             grace_seconds: grace_seconds(pod),
             is_named_holder: pod.labels().contains_key(MOVES_LABEL) && pod.name_any().starts_with(HOLDER),
+            may_write: volumes.clone().filter_map(|it| it.persistent_volume_claim.as_ref()).any(|it| it.read_only != Some(true)),
             claims: volumes.filter_map(|volume| Some(volume.persistent_volume_claim.as_ref()?.claim_name.as_str().into())).collect(),
             node: pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref()).map(Box::from),
             addresses: pod.status.iter().flat_map(|it| it.pod_ips.iter().flatten()).filter_map(|it| it.ip.parse().ok()).collect(),

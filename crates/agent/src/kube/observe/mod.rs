@@ -3,7 +3,7 @@
 //! The store may be out of date. Therefore a tenant, volume or secret only counts as lost, absent or stopped after the API server has
 //! confirmed it. If a comparison needs such a confirmation, it returns the [`Lookup`]s instead of a result.
 //!
-//! Modules in reading order: `kinds` (whether all necessary kinds were listed), `namespace`, `ownership`, `old_pods`, `quota_fit`,
+//! Modules in reading order: `kinds` (whether all necessary kinds were listed), `namespace`, `ownership`, `lock`, `old_pods`, `quota_fit`,
 //! `unescaped`, `body` (one object), `gated`, `switching`, `desired` (the desired objects), `differences`, `operators`, `hooks`, `outgoing`,
 //! `given`, `repairs`, `unread`, `failed_pods`, `jobs`, `stop_blockers`, `stop_risks`, `routes`, `proof`, `comparison` (volumes), `parts`,
 //! this module (the whole tenant).
@@ -11,6 +11,7 @@
 pub(crate) mod kinds;
 pub(crate) mod namespace;
 pub(crate) mod ownership;
+pub(crate) mod lock;
 pub(crate) mod old_pods;
 mod quota_fit;
 mod unescaped;

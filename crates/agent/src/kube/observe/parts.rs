@@ -9,8 +9,8 @@ use super::comparison::Comparison;
 use super::differences::{apply_hash, check_object, is_starting, kept_copy, part_hash, secret_differs};
 use super::namespace::namespace_differs;
 use super::ownership::{generated_hash, was_generated};
-use super::stop_blockers::is_vanished_recorded;
-use super::{failed_pods, given, hooks, jobs, old_pods, operators, outgoing};
+use super::stop_blockers::{is_vanished_recorded, stop_blocker};
+use super::{failed_pods, given, hooks, jobs, lock, old_pods, operators, outgoing};
 use crate::given_secrets;
 use crate::interpreter::DesiredTenant;
 use crate::kube::drift::Drift;
@@ -58,6 +58,11 @@ impl Comparison<'_> {
         }
         let hook = (part == Part::Workloads).then(|| hooks::open(self.cluster, self.ns, rendered)).flatten();
         let mut found = Found { differs: hook.as_ref().is_some_and(|hook| !hook.resumed.is_empty()), ..Found::default() };
+        // A stop locks the namespace itself. Tenants that an earlier agent has stopped get their lock with the bounds.
+        found.differs |= part == Part::Bounds
+            && lock::is_missing(self.cluster, self.ns, desired.intent.role)
+            && stop_blocker(self.cluster, self.ns).is_none();
+        found.differs |= part == Part::Workloads && desired.intent.role == Role::Run && self.ns.is_locked();
         let mut wanted = 0;
         if part == Part::Bounds {
             // The namespace counts as an object of this part.

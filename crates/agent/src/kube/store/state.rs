@@ -13,8 +13,10 @@ use super::unapplied::Unapplied;
 use crate::kube::copies::room::{ROOM_ANNOTATION, Room};
 use crate::kube::disks::marks::MarkedDisk;
 use crate::kube::kind::Kind;
-use crate::kube::object::labels::{CLASS_MARK, HANDED_OVER, HOLDER_ANNOTATION, RECEIVING, parse_epoch, parse_tenant};
-use crate::kube::object::managed_fields::FieldNames;
+use crate::kube::object::labels::{
+    CHANGED_BY, CLASS_MARK, HANDED_OVER, HOLDER_ANNOTATION, RECEIVING, STOPPED_LABEL, parse_epoch, parse_tenant,
+};
+use crate::kube::object::managed_fields::{FieldNames, STOP_MANAGER};
 use crate::kube::object::pods::SlimPod;
 use crate::kube::object::secrets::SlimSecret;
 use crate::kube::object::{Extra, LiveObject};
@@ -46,6 +48,10 @@ pub(crate) struct NamespaceObject {
     pub(crate) holders: Option<Box<str>>,
     /// What a running copy needs beyond the tenant's quota.
     pub(crate) room: Option<Room>,
+    /// When the namespace was locked, in Unix seconds by the cluster's clock; `None` if it is not locked.
+    pub(crate) locked_at: Option<i64>,
+    /// The value of [`CHANGED_BY`].
+    pub(crate) changed_by: Option<Box<str>>,
 }
 
 impl NamespaceObject {
@@ -56,7 +62,12 @@ impl NamespaceObject {
         let conditions = object.data["status"]["conditions"].as_array().map_or(&[][..], Vec::as_slice);
         let holds = conditions.iter().filter(|condition| condition["status"] == "True");
         let messages: Vec<&str> = holds.filter_map(|condition| condition["message"].as_str()).collect();
+        let locks = object.metadata.managed_fields.iter().flatten().filter(|entry| entry.manager.as_deref() == Some(STOP_MANAGER));
+        // Without a time, no pod counts as started after the lock.
+        let locked_at = locks.filter_map(|entry| Some(entry.time.as_ref()?.0.as_second())).max().unwrap_or(i64::MAX);
         Self {
+            locked_at: label(STOPPED_LABEL).map(|_| locked_at),
+            changed_by: annotation(CHANGED_BY).map(Box::from),
             tenant: text.as_deref().and_then(parse_tenant),
             epoch: label(EPOCH_LABEL).as_deref().and_then(parse_epoch).unwrap_or_default(),
             label: text.map(Box::from),
@@ -97,6 +108,8 @@ pub(crate) struct NamespaceState {
     pub(crate) failed_runs: BTreeMap<Box<str>, (i64, String)>,
     /// The workloads whose pods with volumes were killed after their grace period, since the tenant last ran during a copy.
     pub(crate) killed: BTreeSet<Box<str>>,
+    /// The workloads that this process has scaled down since it last unlocked the namespace.
+    pub(crate) scaled_down: BTreeSet<Box<str>>,
     /// Errors of pod creation from each workload's events. The key names the workload, such as `StatefulSet/db`.
     pub(crate) pod_errors: BTreeMap<Box<str>, Box<str>>,
     /// For each object, the version that the last apply returned, and a hash of what was applied. If this version already differs
@@ -119,6 +132,11 @@ impl NamespaceState {
     /// Returns the record from the ConfigMap. If there is no ConfigMap, returns the record in the namespace's annotation.
     pub(crate) fn recorded(&self) -> Option<&Record> {
         self.record.as_ref().or_else(|| self.object.as_ref()?.planned.as_deref())
+    }
+
+    /// Whether the namespace has the label [`STOPPED_LABEL`].
+    pub(crate) fn is_locked(&self) -> bool {
+        self.object.as_ref().is_some_and(|object| object.locked_at.is_some())
     }
 
     /// Whether the agent has recorded this pod UID as a holder. A holder only keeps the tenant's volumes mounted while they are copied.

@@ -149,6 +149,7 @@ fn leaving(tenant: TenantIntent, stage: Stage) -> TenantIntent {
         leave: Vec::new(),
         forward_to: None,
         quiet_time: None,
+        is_purged: false,
         reattach: None,
     };
     TenantIntent { copy: Some(copy), ..tenant }

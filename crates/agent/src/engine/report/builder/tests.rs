@@ -423,9 +423,24 @@ fn starting_in_target() -> (TenantIntent, TenantSeen) {
         leave: Vec::new(),
         forward_to: None,
         quiet_time: None,
+        is_purged: false,
         reattach: None,
     });
     (intent, seen)
+}
+
+#[test]
+fn troubles_in_the_soak_time_name_the_way_back_and_pods_of_the_old_copy() {
+    let trouble = |side, role, intrusion: Option<&str>, condition: Condition| {
+        let ((mut intent, seen), facts) = (starting_in_target(), ClusterFacts::default());
+        (intent.role, intent.copy) = (role, intent.copy.take().map(|copy| CopyIntent { side, stage: Stage::Soak, ..copy }));
+        let seen = TenantSeen { intrusion: intrusion.map(str::to_owned), ..seen };
+        let now = cluster(&facts, std::slice::from_ref(&intent), vec![status(&intent, &seen, &condition)]);
+        ReportBuilder::default().build(&now, false).expect("a report").tenants.remove(0).trouble.expect("a trouble at once")
+    };
+    assert!(trouble(Side::Target, Role::Run, None, Condition::VolumeLost(name("data"))).why.contains("`roadstead migration revert`"));
+    let intruded = trouble(Side::Source, Role::Stopped, Some("a pod runs"), Condition::Progressing("it is being stopped".to_owned()));
+    assert_eq!((intruded.kind(), intruded.why.as_str()), (v1::trouble::Kind::Blocked, "a pod runs"));
 }
 
 #[test]

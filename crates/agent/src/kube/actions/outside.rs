@@ -1,0 +1,130 @@
+//! Finds the custom resources whose deletion might delete something outside of the cluster that the tenant still uses.
+//!
+//! The watches know only the objects of classes, and may lag behind. So this module asks the API server for all custom resources in the
+//! namespace: those that people have added, and those that other resources own, are deleted with the namespace too.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures::{StreamExt, stream};
+use kube::Api;
+use kube::api::{ApiResource, DynamicObject, ListParams, ObjectMeta};
+use roadstead_class::{HARMLESS_DELETION, ObjectId, may_reach_outside};
+use roadstead_core::reconcile::Part;
+use tokio::time::{Instant, timeout_at};
+
+use super::work::TenantWork;
+use crate::interpreter::Failed;
+use crate::kube::object::finalizers::{has_unknown_finalizer, is_declared_harmless};
+use crate::kube::record::api_group;
+use crate::kube::requests::{call, in_time};
+use crate::kube::{custom_kinds, errors};
+
+/// The maximum number of kinds that are listed at the same time.
+const MAX_LISTS: usize = 16;
+/// How long the check before a move waits for kinds that the class does not have. A caller may wait for its dry run.
+const CHECK_WITHIN: Duration = Duration::from_secs(3);
+
+impl TenantWork<'_> {
+    /// Whether the class says that a resource's operator keeps its data in claims, and so in this cluster.
+    pub(super) fn has_operator_claims(&self, id: &ObjectId) -> bool {
+        self.rendered().is_ok_and(|rendered| rendered.operated.contains(id))
+    }
+
+    /// The obstacles of a move. Another controller's broken kind holds no move up, because the deletion checks again.
+    pub(crate) async fn outside_obstacles(&self) -> Result<Vec<String>, Failed> {
+        let (annotation, harmless) = HARMLESS_DELETION;
+        let obstacle = |id: &ObjectId| {
+            format!(
+                "{id} has a finalizer, so the end of the move might delete what it stands for: make its controller keep that, and annotate \
+                 it with {annotation}: {harmless}"
+            )
+        };
+        Ok(self.with_unknown_finalizers(Some(Instant::now() + CHECK_WITHIN)).await?.iter().map(obstacle).collect())
+    }
+
+    /// Fails if the tenant lives on, and the deletion of its namespace might reach outside.
+    pub(super) async fn check_outside(&self) -> Result<(), Failed> {
+        if !self.desired.intent.lives_on() {
+            return Ok(());
+        }
+        self.with_unknown_finalizers(None).await?.first().map_or(Ok(()), |id| Err(refusal(id)))
+    }
+
+    /// Like [`Self::check_outside`], for the deletion of one resource with the objects that it owns.
+    pub(super) async fn check_outside_of(&self, id: &ObjectId) -> Result<(), Failed> {
+        if !self.desired.intent.lives_on() || self.has_operator_claims(id) || !may_reach_outside(&id.api_version, &id.kind) {
+            return Ok(());
+        }
+        self.check_outside().await
+    }
+
+    /// With `lenient_until`, leaves out the kinds of others that cannot be listed by then.
+    async fn with_unknown_finalizers(&self, lenient_until: Option<Instant>) -> Result<Vec<ObjectId>, Failed> {
+        let mut kinds = call("the cluster's kinds", custom_kinds(&self.writer.client)).await?;
+        kinds.retain(|kind| may_reach_outside(&kind.api_version, &kind.kind));
+        let lists = kinds.into_iter().map(|kind| async move {
+            let listed = match lenient_until.filter(|_| !self.is_kind_of_class(&kind)) {
+                Some(limit) => Ok(timeout_at(limit, self.list_kind(&kind)).await.ok().and_then(Result::ok).unwrap_or_default()),
+                None => self.list_kind(&kind).await,
+            };
+            (kind, listed)
+        });
+        let mut objects = Vec::new();
+        for (kind, listed) in stream::iter(lists).buffered(MAX_LISTS).collect::<Vec<_>>().await {
+            for object in listed? {
+                let name = object.name.clone().unwrap_or_default();
+                objects.push((ObjectId { api_version: kind.api_version.clone(), kind: kind.kind.clone(), name }, object));
+            }
+        }
+        let operated = self.rendered().map(|rendered| rendered.operated.as_slice()).unwrap_or_default();
+        Ok(undeclared(&objects).into_iter().filter(|id| !operated.iter().any(|own| is_same_kind(own, id) && own.name == id.name)).collect())
+    }
+
+    fn is_kind_of_class(&self, kind: &ApiResource) -> bool {
+        let rendered = self.rendered().into_iter().flat_map(|rendered| rendered.part(Part::Workloads)).map(|it| it.id.clone());
+        let recorded = self.read_namespace(|_, ns| Some(ns.recorded()?.objects.iter().map(|it| it.id()).collect::<Vec<_>>()));
+        rendered.chain(recorded.unwrap_or_default()).any(|id| id.kind == kind.kind && api_group(&id.api_version) == kind.group)
+    }
+
+    async fn list_kind(&self, kind: &ApiResource) -> Result<Vec<ObjectMeta>, Failed> {
+        let api = Api::<DynamicObject>::namespaced_with(self.writer.client.clone(), &self.namespace, kind);
+        let what = format!("the tenant's {}", kind.plural);
+        match in_time(&what, api.list_metadata(&ListParams::default())).await? {
+            Ok(listed) => Ok(listed.items.into_iter().map(|one| one.metadata).collect()),
+            Err(kube::Error::Api(status)) if status.code == 404 => Ok(Vec::new()),
+            // The kind was installed after the last `join`. The differences of each copy name such kinds.
+            Err(kube::Error::Api(status)) if status.code == 403 && !self.is_kind_of_class(kind) => Ok(Vec::new()),
+            Err(error) => Err(errors::api_error(error, &what)),
+        }
+    }
+}
+
+/// The cluster may prefer another version of a kind than the class has.
+fn is_same_kind(one: &ObjectId, other: &ObjectId) -> bool {
+    one.kind == other.kind && api_group(&one.api_version) == api_group(&other.api_version)
+}
+
+fn refusal(id: &ObjectId) -> Failed {
+    let (annotation, harmless) = HARMLESS_DELETION;
+    Failed::Refused(format!(
+        "{id} is kept, because its finalizer might delete what the tenant still uses: in this cluster, make its controller keep that, and \
+         annotate it with {annotation}={harmless}"
+    ))
+}
+
+/// The objects with an unknown finalizer. An object that is declared harmless also speaks for the objects that it owns.
+fn undeclared(objects: &[(ObjectId, ObjectMeta)]) -> Vec<ObjectId> {
+    let mut harmless: BTreeSet<&String> = BTreeSet::new();
+    loop {
+        let is_covered = |object: &ObjectMeta| {
+            is_declared_harmless(object) || object.owner_references.iter().flatten().any(|owner| harmless.contains(&owner.uid))
+        };
+        let covered: BTreeSet<&String> = objects.iter().filter(|(_, it)| is_covered(it)).filter_map(|(_, it)| it.uid.as_ref()).collect();
+        if covered.len() == harmless.len() {
+            let open = objects.iter().filter(|(id, it)| !is_covered(it) && has_unknown_finalizer(&id.api_version, &id.kind, it));
+            return open.map(|(id, _)| id.clone()).collect();
+        }
+        harmless = covered;
+    }
+}
