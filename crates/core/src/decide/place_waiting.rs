@@ -10,7 +10,7 @@ use super::waiting::{ChangedClusters, Pass, Waiting};
 use super::working_copy::Counted;
 use super::{WorkingCopy, headroom_to_keep};
 use crate::model::{ClusterId, Command, FeatureLevel, Share, Tenant, TenantId, Timestamp};
-use crate::rules::group::{restored_with, with_room_for};
+use crate::rules::group::{RestoredGroups, with_room_for};
 use crate::rules::quota_reason;
 use crate::schedule::{Cause, Reason};
 use crate::state::{PendingKey, State, pending_key};
@@ -46,6 +46,9 @@ impl WorkingCopy {
         let mut queue: BinaryHeap<Reverse<Turn>> = candidates.iter().map(|tenant| Reverse(self.turn(tenant))).collect();
         let mut commands = Vec::new();
         let mut reasons = 0;
+        let restores = candidates.iter().any(|tenant| state.recovery_point(tenant.id).is_some());
+        let pending = if restores { Vec::from_iter(state.tenants.pending().values().map(|tenant| &**tenant)) } else { Vec::new() };
+        let groups = RestoredGroups::among(state, pending.iter().copied());
         while let Some(Reverse(turn)) = queue.pop() {
             let Some(tenant) = state.tenants.pending().get(&(turn.0, turn.2, turn.3)) else { continue };
             // Placements in this call may have moved the tenant back in the queue, because its owner has more tenants now.
@@ -57,7 +60,7 @@ impl WorkingCopy {
             if self.waiting.in_flight.contains(&tenant.id) {
                 continue;
             }
-            let companions = self.waiting_companions(state, tenant);
+            let companions = groups.companions(tenant, |other| !self.waiting.in_flight.contains(&other.id));
             commands.extend(self.try_to_place(state, tenant, &companions, &mut reasons));
             // The companions follow at once, before other tenants take their room.
             if self.waiting.in_flight.contains(&tenant.id) {
@@ -65,11 +68,6 @@ impl WorkingCopy {
             }
         }
         commands
-    }
-
-    fn waiting_companions(&self, state: &State, tenant: &Tenant) -> Vec<Tenant> {
-        let unplaced = state.tenants.pending().values().filter(|other| !self.waiting.in_flight.contains(&other.id));
-        restored_with(state, tenant, unplaced.map(|other| &**other))
     }
 
     fn turn(&self, tenant: &Tenant) -> Turn {

@@ -7,7 +7,7 @@ use super::report::fullness;
 use super::{Casualty, ClusterChange, Data, Error, Proposal};
 use crate::ledger::{Ledger, PlacedTenants, Refusal, Residents};
 use crate::model::{ClusterId, Name, Owner, ShardId, Share, Tenant, TenantId, TenantSpec, places};
-use crate::rules::group::{restored_with, with_room_for};
+use crate::rules::group::{RestoredGroups, with_room_for};
 use crate::rules::migration::{has_data, surviving_copies, volume_bytes};
 use crate::rules::spare::yielding_spares;
 use crate::schedule::{self, PlacementCache, describe_reason};
@@ -25,16 +25,21 @@ pub(super) fn plan(state: &State, lost: ClusterId) -> Result<Proposal, Error> {
     yielding.for_each(|spare| ledger.remove_places(&spare.spec, &places(&spare)));
     let mut fleet = Survivors { state, lost, copies, placed: PlacedTenants::default(), arrivals: BTreeMap::new() };
     let mut cache = PlacementCache::default();
-    let (mut left, mut failover) = (VecDeque::from_iter(&tenants), Vec::new());
+    let groups = RestoredGroups::among(state, tenants.iter());
+    let positions: BTreeMap<TenantId, usize> = tenants.iter().enumerate().map(|(position, tenant)| (tenant.id, position)).collect();
+    let (mut left, mut decided, mut failover) = (VecDeque::from_iter(&tenants), BTreeSet::new(), Vec::new());
     while let Some(tenant) = left.pop_front() {
-        let companions = restored_with(state, tenant, left.iter().copied().filter(|other| !fleet.copies.contains_key(&other.id)));
-        // They come next, before others take their room.
-        if !companions.is_empty() {
-            left.make_contiguous().sort_by_key(|other| companions.iter().all(|companion| companion.id != other.id));
+        if !decided.insert(tenant.id) {
+            continue;
         }
+        let companions = groups.companions(tenant, |other| !decided.contains(&other.id) && !fleet.copies.contains_key(&other.id));
+        // They come next, before others take their room.
+        let next: BTreeSet<usize> = companions.iter().filter_map(|companion| positions.get(&companion.id).copied()).collect();
+        next.iter().rev().for_each(|position| left.push_front(&tenants[*position]));
         let first = fleet.casualty(&mut cache, &mut ledger, tenant, &companions);
         if first.restart_in.is_none() {
-            failover.extend(left.drain(..companions.len()).map(|other| fleet.outcome(other, Err(first.why_not.clone()))));
+            decided.extend(companions.iter().map(|companion| companion.id));
+            failover.extend(left.drain(..next.len()).map(|other| fleet.outcome(other, Err(first.why_not.clone()))));
         }
         failover.push(first);
     }
