@@ -5,6 +5,7 @@
 
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -122,7 +123,8 @@ impl Handle {
     /// [`BackupError::Io`].
     pub fn receive_backup(&self) -> Result<IncomingBackup, BackupError> {
         let temporary = TemporaryFile::new(self.scratch_folder())?;
-        let file = File::options().create(true).truncate(true).read(true).write(true).open(&temporary.0).map_err(io("create"))?;
+        let file =
+            File::options().create(true).truncate(true).read(true).write(true).mode(0o600).open(&temporary.0).map_err(io("create"))?;
         Ok(IncomingBackup { temporary, file, bytes: 0 })
     }
 }

@@ -16,7 +16,7 @@ use crate::connection::Connection;
 use crate::failure::{Exit, Failure};
 use crate::output::flags::Output;
 use crate::output::{Format, Table, dash_or, out, print_note, status};
-use crate::whole_file::{USUAL_MODE, WholeFile};
+use crate::whole_file::WholeFile;
 
 /// Size of the chunks in which a backup is sent.
 const CHUNK_BYTES: usize = 256 << 10;
@@ -364,7 +364,8 @@ impl Backup {
             return Err(Failure::usage(format!("{} exists already; choose another file", self.output.display())));
         }
         let mut stream = send!(client, "backup", admin, backup, v1::BackupRequest {})?;
-        let mut file = WholeFile::begin(&self.output, USUAL_MODE).map_err(failed)?;
+        // The state has every tenant's values and encrypted secrets.
+        let mut file = WholeFile::begin(&self.output, 0o600).map_err(failed)?;
         let (mut bytes, mut revision) = (0usize, None);
         while let Some(message) = stream.message().await.map_err(|error| client.error("backup", error))? {
             revision = revision.or(message.revision);

@@ -4,6 +4,7 @@
 use std::fs::File;
 use std::io::{BufReader, BufWriter, Read, Write};
 use std::num::NonZero;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::sync::mpsc::sync_channel;
 
@@ -81,7 +82,9 @@ pub fn read_backup(path: &Path) -> Result<Snapshot, SnapshotError> {
 }
 
 pub(super) fn write_file(path: &Path, header: &Header, chunks: impl Iterator<Item = Vec<u8>>) -> std::io::Result<()> {
-    let mut file = BufWriter::with_capacity(BUFFER_BYTES, File::create(path)?);
+    // The state has every tenant's values and encrypted secrets.
+    let created = File::options().write(true).create(true).truncate(true).mode(0o600).open(path)?;
+    let mut file = BufWriter::with_capacity(BUFFER_BYTES, created);
     let encoded = postcard::to_allocvec(header).map_err(std::io::Error::other)?;
     file.write_all(MAGIC)?;
     file.write_all(&length(&encoded)?)?;
