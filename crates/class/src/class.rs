@@ -172,6 +172,22 @@ impl Class {
         self.template.secrets.written.iter().any(|secret| matches!(secret.source, SecretSource::Generate { .. } | SecretSource::Given(_)))
     }
 
+    /// Whether two tenants with the same `tenant.uid` could share something outside of their clusters, such as a cloud's database.
+    #[must_use]
+    pub fn names_outside_by_uid(&self) -> bool {
+        let outside = |it: &&Object| crate::outside::may_reach_outside(&it.api_version, &it.kind);
+        self.objects.iter().filter(outside).any(|object| object.body.to_string().contains("tenant.uid"))
+    }
+
+    /// The names of the originals that each cluster needs for the class's copied secrets.
+    pub fn copied_originals(&self) -> impl Iterator<Item = &str> {
+        self.template
+            .secrets
+            .written
+            .iter()
+            .filter_map(|it| if let SecretSource::Copy { from } = &it.source { Some(from.as_str()) } else { None })
+    }
+
     /// The secrets that callers give to each tenant, by name.
     #[must_use]
     pub fn given_secrets(&self) -> BTreeMap<Name, GivenSecret> {

@@ -51,6 +51,12 @@ pub async fn config(kubeconfig: Kubeconfig, context: Option<&str>) -> Result<Con
     Ok(config)
 }
 
+/// The proxy that `HTTPS_PROXY` and `NO_PROXY` name for a server.
+#[must_use]
+pub fn proxy_for(server: &Uri) -> Option<Uri> {
+    proxy_of(&Kubeconfig::default(), None, server, variable)
+}
+
 fn variable(name: &str) -> Option<String> {
     [name.to_owned(), name.to_lowercase()].iter().find_map(|name| std::env::var(name).ok().filter(|value| !value.is_empty()))
 }

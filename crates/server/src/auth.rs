@@ -60,6 +60,7 @@ pub const TABLE: &[(&str, &[Role])] = &[
     ("roadstead.v1.BackupService/VerifyBackup", OPERATORS),
     ("roadstead.v1.BackupService/EraseBackups", OPERATORS),
     ("roadstead.v1.BackupService/CloneTenant", OPERATORS),
+    ("roadstead.v1.BackupService/TryRecovery", OPERATORS),
     ("roadstead.v1.FleetService/PutCluster", OPERATORS),
     ("roadstead.v1.FleetService/GetCluster", &[Admin, Operator, Viewer, Agent]),
     ("roadstead.v1.FleetService/ListClusters", &[Admin, Operator, Viewer, Agent]),

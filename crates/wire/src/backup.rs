@@ -9,6 +9,7 @@ use roadstead_core::model::backup::{
 use roadstead_core::model::limits::MAX_LABEL_LEN;
 use roadstead_core::model::secret::{PublicKey, Sealed};
 use roadstead_core::model::{Ask, MAX_VERSION_LEN, Millis, Name, Shape, Timestamp};
+use roadstead_core::rules::backup::{continues_since, key_of};
 use roadstead_seal::repository::{key_text, parse_key};
 
 use crate::check::{At, Check};
@@ -63,7 +64,7 @@ pub fn put_store(check: &mut Check, wire: &v1::PutBackupStoreRequest) -> Option<
     Some(Ask::Backup(Box::new(BackupCommand::PutStore { spec: spec?, expected: expected? })))
 }
 
-pub(crate) fn store(check: &mut Check, wire: Option<&v1::BackupStore>) -> Option<StoreSpec> {
+pub fn store(check: &mut Check, wire: Option<&v1::BackupStore>) -> Option<StoreSpec> {
     let (top, at) = (At::Top("store"), At::Top("spec"));
     let wire = check.required(top, wire)?;
     let (name, spec) = (check.name(top.field("name"), &wire.name), check.required(at, wire.spec.as_ref())?);
@@ -176,7 +177,9 @@ pub fn wire_password(copy: &Sealed) -> v1::SealedPassword {
 /// The name of the tenant in the name of a repository; `None` if the text is no such name.
 #[must_use]
 pub fn tenant_of_repository(name: &str) -> Option<&str> {
-    name.split_once('.').filter(|(tenant, key)| Name::new(tenant).is_ok() && parse_key(key).is_some()).map(|(tenant, _)| tenant)
+    let (tenant, rest) = name.split_once('.')?;
+    let key = if continues_since(name).is_some() { key_of(name) } else { rest };
+    (Name::new(tenant).is_ok() && parse_key(key).is_some() && !name.contains('/')).then_some(tenant)
 }
 
 pub(crate) fn wire_verification(Verification { request, time, backup, error }: Verification) -> v1::Verification {

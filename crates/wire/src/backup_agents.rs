@@ -18,8 +18,11 @@ pub const MAX_NEWS: usize = 256;
 
 #[must_use]
 pub fn wire_intent(intent: &BackupIntent, spec: v1::TenantSpec) -> v1::BackupIntent {
+    let mut status = wire_status(&intent.record, &intent.locked_out);
+    // An agent creates the repository only while it knows no backup, and expects the newest backup in that repository.
+    status.newest.take_if(|_| intent.record.newest.as_ref().is_some_and(|newest| intent.record.inherits(newest)));
     v1::BackupIntent {
-        status: Some(wire_status(&intent.record, &intent.locked_out)),
+        status: Some(status),
         passwords: intent.record.repository.iter().flat_map(|it| &it.copies).map(wire_password).collect(),
         store: Some(wire_store(&intent.store)),
         policy: intent.policy.as_ref().map(wire_policy),
@@ -54,6 +57,7 @@ pub fn intent(wire: &v1::BackupIntent) -> Option<BackupIntent> {
         verified: check.optional(at, status.verified.as_ref(), verification)?,
         erasure: check.optional(at, status.erasure.as_ref(), erasure)?,
         origin: status.origin.as_ref().map(|uid| tenant_id(uid).map_or(Origin::Gone, Origin::CloneOf)),
+        earlier: status.earlier.clone(),
         ..Extras::default()
     };
     let record = Backups {

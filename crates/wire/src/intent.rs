@@ -51,6 +51,7 @@ pub fn intent(wire: &v1::TenantIntent) -> Result<TenantIntent, Unknown> {
             class_set_at: wire.class_set_at.as_ref().and_then(revision).unwrap_or_default(),
             has_unlisted_data: wire.has_unlisted_data,
             stops_for_restore: wire.stops_for_restore,
+            data_uid: wire.data_uid.as_ref().map(|it| tenant_id(&it.uid).ok_or(Unknown("data_uid"))).transpose()?,
         },
         vacated: vacated(&wire.vacated),
         secrets: wire.secrets.as_ref().map(secrets).transpose()?.unwrap_or_default(),
@@ -73,7 +74,7 @@ pub fn wire_intent(intent: &TenantIntent) -> v1::TenantIntent {
         uid: intent.id.to_string(),
         epoch: Some(wire_revision(intent.epoch)),
         shard: u32::from(intent.shard.0),
-        role: if is_hidden { WireRole::Unspecified } else { wire_role(intent.role) }.into(),
+        role: if is_hidden || intent.restore.data_uid.is_some() { WireRole::Unspecified } else { wire_role(intent.role) }.into(),
         adoption: intent.adoption.as_ref().map(|it| v1::AdoptionIntent {
             namespace: it.namespace.to_string(),
             confined: it.is_confined,
@@ -88,6 +89,8 @@ pub fn wire_intent(intent: &TenantIntent) -> v1::TenantIntent {
         volumes: intent.volumes.iter().map(volume).collect(),
         requests: Some(wire_requests(&intent.requests)),
         backup: None,
+        deletion_mark: None,
+        data_uid: intent.restore.data_uid.map(|uid| v1::DataUidIntent { uid: uid.to_string(), role: wire_role(intent.role).into() }),
         deny_egress: intent.deny_egress,
         sleep: sleep::wire_intent(intent.sleep),
         spare: intent.spare.as_ref().map(|it| v1::SpareIntent { spare: Some(spares::wire_spare(it)), role: wire_role(intent.role).into() }),
@@ -253,7 +256,7 @@ fn adoption(wire: &v1::AdoptionIntent) -> Result<Box<Adoption>, Unknown> {
 
 fn role(wire: &v1::TenantIntent) -> Result<Role, Unknown> {
     let hidden = wire.adoption.as_ref().map(|adoption| adoption.role).or(wire.spare.as_ref().map(|spare| spare.role));
-    match WireRole::try_from(hidden.unwrap_or(wire.role)) {
+    match WireRole::try_from(hidden.or(wire.data_uid.as_ref().map(|it| it.role)).unwrap_or(wire.role)) {
         Ok(WireRole::Run) => Ok(Role::Run),
         Ok(WireRole::Hold) => Ok(Role::Hold),
         Ok(WireRole::Receive) => Ok(Role::Receive),

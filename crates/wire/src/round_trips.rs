@@ -72,6 +72,8 @@ fn an_intent_stays_the_same() {
     };
     let wire = v1::TenantIntent {
         backup: None,
+        deletion_mark: None,
+        data_uid: None,
         adoption: None,
         refill: None,
         replaces_orphan: false,
@@ -105,6 +107,9 @@ fn an_intent_stays_the_same() {
         let wire = v1::TenantIntent { refill, replaces_orphan, ..wire.clone() };
         assert_eq!(intent::wire_intent(&intent::intent(&wire).unwrap()), wire);
     }
+    let data_uid = Some(v1::DataUidIntent { uid: TENANT_UID.into(), role: wire.role });
+    let hidden = v1::TenantIntent { data_uid, role: Role::Unspecified.into(), ..wire.clone() };
+    assert_eq!(intent::wire_intent(&intent::intent(&hidden).unwrap()), hidden);
     for (taken, role, for_older_agents) in [
         (false, Role::Run, Role::Unspecified),
         (false, Role::Absent, Role::Absent),

@@ -8,6 +8,7 @@ mod commands;
 mod secrets;
 mod sleep;
 mod backups;
+mod fleet_recovery;
 mod agent;
 mod fleet;
 mod kills;

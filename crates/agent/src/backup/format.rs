@@ -42,6 +42,15 @@ pub(crate) struct Declared {
     pub(crate) epoch: Epoch,
     /// The version and the values of each given secret.
     pub(crate) given: BTreeMap<String, (Revision, BTreeMap<String, ByteString>)>,
+    /// The value of `tenant.uid` in the class, if it is not the tenant's own UID.
+    #[serde(default)]
+    pub(crate) data_uid: Option<String>,
+    /// The names of the repositories from before the tenant's returns from the store, the latest first.
+    #[serde(default)]
+    pub(crate) inherited: Vec<String>,
+    /// The API's message `BackupStore`, encoded.
+    #[serde(default)]
+    pub(crate) store: ByteString,
 }
 
 /// The tenant of which a backup was made.
@@ -118,7 +127,7 @@ pub(super) fn manifest_tags(point: &Point) -> String {
 }
 
 impl Snapshot {
-    fn tag(&self, name: &str) -> Option<&str> {
+    pub(super) fn tag(&self, name: &str) -> Option<&str> {
         self.tags.iter().find_map(|tag| tag.strip_prefix(name)?.strip_prefix('='))
     }
 

@@ -4,7 +4,7 @@
 //!
 //! Modules in reading order: `restic` (runs the program), `format` (manifest and tags), `unpack` (a snapshot's files), `late_writes`,
 //! `job` (what runs beside the volumes), `hook` (the class's command), `session` (whole backups and restores, for every kind of cluster),
-//! `reading` (a repository without a cluster).
+//! `reading` (a repository without a cluster), `inherited` (backups from before a return), `deletion` (the mark of a deleted tenant).
 
 mod restic;
 mod format;
@@ -14,12 +14,14 @@ mod job;
 mod hook;
 mod session;
 mod reading;
+mod inherited;
+mod deletion;
 
 pub(crate) use format::Declared;
 pub use format::{Contents, Original};
 pub(crate) use hook::{Hook, with_output};
 pub use job::{Call, Job};
-pub use reading::Saved;
+pub use reading::{Saved, Survey};
 pub use restic::{Credentials, Repository};
 pub(crate) use session::Session;
 pub use session::{Sizes, TenantData};

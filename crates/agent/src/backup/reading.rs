@@ -8,18 +8,50 @@ use roadstead_core::model::backup::Point;
 
 use super::format::{Manifest, Snapshot, backup_tag, parsed};
 use super::job::{Call, Job};
-use super::restic::Repository;
+use super::restic::{Error, NO_REPOSITORY, Repository, WRONG_PASSWORD};
 use crate::failed::Failed;
 
 /// What the placement service knew of a tenant at the time of a backup.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Saved {
     pub tenant: v1::Tenant,
     pub class: v1::Class,
     pub secrets: Vec<v1::SavedSecret>,
+    /// The value of `tenant.uid` in the class.
+    pub data_uid: String,
+    /// The names of the repositories from before the tenant's returns from the store, the latest first.
+    pub inherited: Vec<String>,
+    /// `None` in the backups of older agents.
+    pub store: Option<v1::BackupStore>,
+}
+
+/// What a store has under the name of a repository.
+#[derive(Debug)]
+pub enum Survey {
+    Missing,
+    /// The password does not open it.
+    Erased,
+    Readable {
+        backups: BTreeSet<Point>,
+        /// Whether its tenant was deleted after the last backup.
+        is_deleted: bool,
+    },
 }
 
 impl Repository {
+    /// # Errors
+    /// restic fails for another cause than those of [`Survey`].
+    pub async fn survey(&self) -> Result<Survey, Failed> {
+        let all: Vec<Snapshot> = match self.restic().run(&["snapshots", "--no-lock"], &[]).await {
+            Err(error) if error.code == Some(NO_REPOSITORY) => return Ok(Survey::Missing),
+            Err(error) if error.code == Some(WRONG_PASSWORD) => return Ok(Survey::Erased),
+            listed => serde_json::from_slice(&listed?).map_err(Error::from)?,
+        };
+        let backups: BTreeSet<Point> = all.iter().filter_map(Snapshot::point).collect();
+        let is_deleted = all.iter().filter_map(Snapshot::deletion).any(|deleted| backups.iter().all(|point| point.revision <= deleted));
+        Ok(Survey::Readable { backups, is_deleted })
+    }
+
     /// All backups, newest last.
     ///
     /// # Errors
@@ -34,8 +66,12 @@ impl Repository {
     pub async fn saved(self, point: &Point) -> Result<Saved, Failed> {
         let manifest: Manifest = parsed(Call { repository: self, job: Job::Manifest(backup_tag(point)) }.run(None, None).await?)?;
         let (declared, unreadable) = (manifest.intact()?.declared, |error: prost::DecodeError| Failed::Refused(error.to_string()));
+        let tenant = v1::Tenant::decode(&*declared.tenant.0).map_err(unreadable)?;
         Ok(Saved {
-            tenant: Message::decode(&*declared.tenant.0).map_err(unreadable)?,
+            data_uid: declared.data_uid.unwrap_or_else(|| tenant.uid.clone()),
+            inherited: declared.inherited,
+            store: v1::BackupStore::decode(&*declared.store.0).ok().filter(|store| store.spec.is_some()),
+            tenant,
             class: Message::decode(&*declared.class.0).map_err(unreadable)?,
             secrets: declared
                 .given

@@ -57,6 +57,11 @@ impl Session {
         Self { data, repository }
     }
 
+    /// Uses another repository from now on.
+    pub(crate) fn switch_to(&mut self, repository: Repository) {
+        self.repository = repository;
+    }
+
     async fn run<T: DeserializeOwned>(&mut self, volume: Option<&str>, job: Job) -> Result<T, Failed> {
         parsed(self.data.run(volume, Call { repository: self.repository.clone(), job }).await?)
     }

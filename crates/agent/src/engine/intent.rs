@@ -13,7 +13,9 @@ use roadstead_core::model::sleep::Decided;
 use roadstead_core::model::{ClassVersion, EntrySupport, Millis, Name, Revision, TenantId};
 use roadstead_core::reconcile::{Part, gate_job};
 use roadstead_seal::ClusterKey;
+use roadstead_wire::backup::wire_store;
 use roadstead_wire::class::class_unchecked;
+use roadstead_wire::clone::{DeletionMark, deletion_mark};
 use roadstead_wire::{backup_agents, intent, values};
 use tracing::{info, warn};
 
@@ -38,6 +40,8 @@ pub(super) struct ReceivedIntent {
     encoded_classes: BTreeMap<ClassKey, Vec<u8>>,
     /// For the tenants that have or should have backups.
     backups: BTreeMap<TenantId, (BackupIntent, v1::TenantSpec)>,
+    /// For the deleted tenants that have backups.
+    deletion_marks: BTreeMap<TenantId, DeletionMark>,
     /// Opens the secrets that callers give to tenants; `None` until the key is loaded.
     key: Option<ClusterKey>,
     /// What the agent reports about these secrets; `None` until the key is loaded.
@@ -60,6 +64,7 @@ pub(super) struct ReceivedIntent {
 struct Partial {
     tenants: BTreeMap<TenantId, TenantIntent>,
     backups: BTreeMap<TenantId, v1::BackupIntent>,
+    deletion_marks: BTreeMap<TenantId, DeletionMark>,
     gone: BTreeSet<TenantId>,
     classes: BTreeSet<ClassKey>,
 }
@@ -112,9 +117,13 @@ impl ReceivedIntent {
         Some((self.tenants.get(&id)?, backup, spec.priority))
     }
 
+    pub(super) fn deletion_marks(&self) -> &BTreeMap<TenantId, DeletionMark> {
+        &self.deletion_marks
+    }
+
     /// What a backup keeps of the intent.
     pub(super) fn declared(&self, intent: &TenantIntent) -> Declared {
-        let spec = self.backups.get(&intent.id).map(|(_, spec)| spec.clone());
+        let (backup, spec) = self.backups.get(&intent.id).map(|(backup, spec)| (backup, spec.clone())).unzip();
         let given = intent.secrets.given.iter().filter_map(|secret| {
             let values =
                 secret_key::open(self.key()?, intent, secret)?.expose().clone().into_iter().map(|(key, value)| (key, ByteString(value)));
@@ -130,6 +139,9 @@ impl ReceivedIntent {
             class: ByteString(self.encoded_classes.get(&(intent.class.clone(), intent.version.clone())).cloned().unwrap_or_default()),
             epoch: intent.epoch,
             given: given.collect(),
+            data_uid: intent.restore.data_uid.map(|uid| uid.to_string()),
+            inherited: backup.iter().flat_map(|backup| backup.record.inherited()).map(str::to_owned).collect(),
+            store: ByteString(backup.map(|backup| wire_store(&backup.store).encode_to_vec()).unwrap_or_default()),
         }
     }
 
@@ -168,6 +180,7 @@ impl ReceivedIntent {
             match intent::intent(tenant) {
                 Ok(intent) => {
                     self.partial.backups.extend(tenant.backup.clone().map(|backup| (intent.id, backup)));
+                    self.partial.deletion_marks.extend(tenant.deletion_mark.as_ref().and_then(deletion_mark).map(|mark| (intent.id, mark)));
                     self.partial.tenants.insert(intent.id, intent);
                 }
                 Err(unknown) => {
@@ -221,12 +234,14 @@ impl ReceivedIntent {
 
     /// Creates the new complete intent from the received messages. Returns the tenants whose desired state has changed.
     fn complete(&mut self, generation: Revision) -> BTreeSet<TenantId> {
-        let Partial { tenants, backups, mut gone, classes } = std::mem::take(&mut self.partial);
+        let Partial { tenants, backups, deletion_marks, mut gone, classes } = std::mem::take(&mut self.partial);
         if std::mem::take(&mut self.is_first) {
             gone.extend(self.tenants.keys().filter(|id| !tenants.contains_key(id)));
         }
         self.backups.retain(|id, _| !gone.contains(id) && !tenants.contains_key(id));
         self.backups.extend(backups.into_iter().filter_map(|(id, wire)| Some((id, (backup_agents::intent(&wire)?, wire.spec?)))));
+        self.deletion_marks.retain(|id, _| !gone.contains(id) && !tenants.contains_key(id));
+        self.deletion_marks.extend(deletion_marks);
         self.is_kept = false;
         if generation.incarnation > self.generation().incarnation {
             self.forgotten.extend(gone.iter().filter_map(|id| self.tenants.get(id)).filter(|tenant| tenant.intent.sleeps()).cloned());

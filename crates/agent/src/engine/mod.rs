@@ -14,7 +14,7 @@
 //! - [`removals`]: recent removals, which all agents of the cluster share;
 //! - [`slots`] and [`workers`]: the tasks that carry out actions, and limits for their number;
 //! - [`move_check`] and [`movers`]: checks and copies of volumes for tenants that move to another cluster;
-//! - [`backups`]: backups and restores;
+//! - [`backups`]: backups and restores; [`deletion_marks`]: the repositories of deleted tenants;
 //! - [`sleepers`]: idle tenants; [`kept_intent`] and [`forgotten`]: waking them without the placement service, and after its restore;
 //! - [`status`] and [`report`]: reports to the placement service;
 //! - [`questions`]: answers to `roadstead diff` and `roadstead move --dry-run`;
@@ -35,6 +35,7 @@ mod workers;
 mod move_check;
 mod movers;
 mod backups;
+mod deletion_marks;
 mod sleepers;
 mod kept_intent;
 mod forgotten;
@@ -60,6 +61,7 @@ use tracing::{debug, warn};
 use crate::interpreter::{Changes, Failed, Interpreter};
 use backups::Backups;
 use clock::{Clock, WakeUp};
+use deletion_marks::DeletionMarks;
 use fence::Fence;
 use intent::ReceivedIntent;
 use kept_intent::KeptIntent;
@@ -143,6 +145,7 @@ pub struct Engine<I: Interpreter> {
     workers: Workers,
     movers: Movers,
     backups: Backups,
+    deletion_marks: DeletionMarks,
     sleepers: Sleepers,
     kept_intent: KeptIntent,
     forgotten: JoinSet<()>,
@@ -187,6 +190,7 @@ impl<I: Interpreter> Engine<I> {
             workers: Workers::new(slots),
             movers: Movers::new(),
             backups: Backups::new(),
+            deletion_marks: DeletionMarks::new(),
             sleepers: Sleepers::default(),
             kept_intent: KeptIntent::new(),
             forgotten: JoinSet::new(),
@@ -206,6 +210,7 @@ impl<I: Interpreter> Engine<I> {
             if let Some(key) = self.key_loader.load(&interpreter).await {
                 let changed = self.intent.set_key(key);
                 self.tenants_changed(changed);
+                self.deletion_marks.follow(&self.interpreter, &self.intent);
             }
             self.keep_intent().await;
             tokio::select! {
@@ -275,6 +280,7 @@ impl<I: Interpreter> Engine<I> {
             self.reporter.repeat();
         }
         self.superseded.follow(&self.intent);
+        self.deletion_marks.follow(&self.interpreter, &self.intent);
         if !self.intent.forgotten.is_empty() {
             self.forgotten.spawn(forgotten::wake(self.interpreter.clone(), std::mem::take(&mut self.intent.forgotten)));
         }

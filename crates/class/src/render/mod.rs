@@ -170,7 +170,7 @@ impl Renderer<'_> {
             (
                 "tenant",
                 json!({
-                    "name": tenant.name.as_str(), "uid": self.uid, "owner": tenant.owner.as_str(), "epoch": tenant.epoch.to_string(),
+                    "name": tenant.name.as_str(), "uid": tenant.data_uid().to_string(), "owner": tenant.owner.as_str(), "epoch": tenant.epoch.to_string(),
                 }),
             ),
             ("hostnames", json!(tenant.hostnames)),

@@ -11,13 +11,14 @@ use tonic::{Request, Response, Status};
 use crate::failure::{Exit, Failure};
 
 /// The methods that the page calls, by service. A session cannot reach any other method, such as those for classes, tokens and members.
-const METHODS: [(&str, &[&str]); 7] = [
+const METHODS: [(&str, &[&str]); 8] = [
     ("AdminService", &["GetStatus"]),
     ("FleetService", &["ListClusters", "GetCluster", "CordonCluster", "UncordonCluster", "AllowRemovals", "ListClasses", "ListPools"]),
     (
         "PlacementService",
         &["ListTenants", "ExplainTenant", "ListTenantEvents", "UpdateTenant", "ReleaseTenant", "UndeleteTenant", "ControlSleep"],
     ),
+    ("BackupService", &["ListBackupStores"]),
     ("MigrationService", &["ListMigrations", "GetMigration", "MoveTenant", "ControlMigration", "GetDrain", "DrainCluster"]),
     ("PlanService", &["ListPlans", "GetPlan", "CreatePlan", "ControlPlan", "GetHeadroom"]),
     ("RolloutService", &["ListRollouts", "GetRollout", "StartRollout", "ControlRollout", "UndoRollout"]),

@@ -101,7 +101,31 @@ struct Health {
     rollouts: Counts,
     #[serde(skip_serializing_if = "Option::is_none")]
     oldest_backup: Option<OldestBackup>,
+    /// Tenants that have volumes and no backup.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    without_backup: Option<CountedTenants>,
+    /// Tenants whose newest backup is `Live`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    with_live_backup: Option<CountedTenants>,
     findings: Vec<Finding>,
+}
+
+#[derive(Serialize)]
+struct CountedTenants {
+    count: u64,
+    first: Vec<String>,
+}
+
+impl CountedTenants {
+    fn of(wire: Option<&v1::CountedTenants>) -> Option<Self> {
+        wire.filter(|it| it.count > 0).map(|it| Self { count: it.count, first: it.first.clone() })
+    }
+
+    /// `what` follows the verb, as in `1 tenant has WHAT`.
+    fn text(&self, what: &str) -> String {
+        let more = if self.count > self.first.len() as u64 { ", ..." } else { "" };
+        format!("{} {} {what} ({}{more})", self.count, if self.count == 1 { "tenant has" } else { "tenants have" }, self.first.join(", "))
+    }
 }
 
 /// The tenant that would lose most if its cluster were lost now.
@@ -177,6 +201,8 @@ impl Health {
                 .backups
                 .oldest_age
                 .map(|age| OldestBackup { tenant: fleet.backups.oldest_tenant.clone(), age_seconds: age.seconds }),
+            without_backup: CountedTenants::of(fleet.backups.without_backup.as_ref()),
+            with_live_backup: CountedTenants::of(fleet.backups.with_live_backup.as_ref()),
             findings,
         }
     }
@@ -191,8 +217,15 @@ impl Health {
             ("Roll-outs", &self.rollouts),
         ];
         let mut text: String = rows.map(|(heading, counts)| format!("{heading:<12}{}\n", counts.text())).concat();
-        if let Some(OldestBackup { tenant, age_seconds }) = &self.oldest_backup {
-            text += &format!("{:<12}at most {} of writes have no backup ({tenant})\n", "Backups", backups::span(*age_seconds));
+        let others = if self.without_backup.is_some() { "where backups are made, " } else { "" };
+        let age = |it: &OldestBackup| format!("{others}at most {} of writes have no backup ({})", backups::span(it.age_seconds), it.tenant);
+        let about_backups = [
+            self.without_backup.as_ref().map(|it| it.text("volumes and no backup")),
+            self.oldest_backup.as_ref().map(age),
+            self.with_live_backup.as_ref().map(|it| it.text("a Live newest backup, whose databases may be unusable")),
+        ];
+        for (index, line) in about_backups.into_iter().flatten().enumerate() {
+            text += &format!("{:<12}{line}\n", if index == 0 { "Backups" } else { "" });
         }
         let (verdict, tint) = if self.healthy { ("Nothing needs attention.", Paint::Green) } else { ("Needs attention:", Paint::Red) };
         text += &format!("\n{}\n", paint(verdict, tint, colour()));

@@ -1,28 +1,32 @@
 //! Creates a tenant from the backup of another one. It waits like a tenant of a lost cluster, and gets its own repository after its restore.
 
 use super::applier::{Applier, CommandResult};
-use crate::model::TenantId;
-use crate::model::backup::{Backups, Extras, NewTenant, Origin, Repository, RestoreStage, Source};
+use crate::model::backup::{Backups, Extras, NewTenant, Origin, Point, Repository, RestoreStage, Source};
 use crate::model::secret::StoredSecret;
-use crate::rules::backup::check_new_tenant;
+use crate::model::{FeatureLevel, Name, Tenant, TenantId};
+use crate::rules::backup::{check_new_tenant, continuation};
 use crate::rules::find_tenant;
 
 impl Applier<'_> {
     pub(super) fn create_from_backup(&mut self, new: &NewTenant) -> CommandResult {
         let spec = check_new_tenant(self.state, new)?;
         let (origin, repository, secrets) = match new.source.clone() {
-            Source::Repository { store, name, secrets } => (Origin::Gone, Some(Repository { store, name, copies: Vec::new() }), secrets),
-            Source::Tenant(name) => {
+            Source::Repository { store, name, secrets } | Source::RepositoryV2 { store, name, secrets, .. } => {
+                (Origin::Gone, Some(Repository { store, name, copies: Vec::new() }), secrets)
+            }
+            Source::Tenant(name) | Source::TenantWithUid(name) => {
                 let id = find_tenant(self.state, &name)?.id;
                 let given = self.state.secrets_of(id).into_iter().flat_map(|secrets| &secrets.given);
                 let repository = self.state.backups_of(id).and_then(|backups| backups.repository.clone());
                 (Origin::CloneOf(id), repository, given.map(|(name, secret)| (name.clone(), secret.keys.clone())).collect())
             }
         };
+        let (data_uid, earlier) = self.heritage(new, origin);
         self.create_tenant(&spec, &Err(Vec::new()))?;
         let (id, version, time) = (find_tenant(self.state, &spec.name)?.id, self.revision(), self.time());
-        let (extras, since) = (Extras { origin: Some(origin), ..Extras::default() }, self.state.wall_clock(time));
+        let (extras, since) = (Extras { origin: Some(origin), earlier, ..Extras::default() }, self.state.wall_clock(time));
         self.state.records.backups.insert(id, Backups { extras, since, repository, ..Backups::default() });
+        data_uid.into_iter().for_each(|uid| self.state.set_data_uid(id, uid));
         for (name, keys) in secrets {
             self.change_secrets(id, |secrets| _ = secrets.given.insert(name, StoredSecret { version, time, keys, copies: Vec::new() }));
         }
@@ -32,6 +36,22 @@ impl Applier<'_> {
         }
         self.begin_restore(id, new.point.clone(), RestoreStage::Write);
         Ok(self.done())
+    }
+
+    /// The UID by which a new tenant's class names its data, and the locations of the inherited repositories that the tenant may read.
+    fn heritage(&self, new: &NewTenant, origin: Origin) -> (Option<TenantId>, Vec<String>) {
+        match (&new.source, origin) {
+            (Source::RepositoryV2 { store, data_uid, inherited, .. }, _) => {
+                let locations = inherited.iter().filter_map(|name| Some(self.state.backup_store(store)?.spec.location_of(name)));
+                (*data_uid, locations.collect())
+            }
+            (source, Origin::CloneOf(original)) => {
+                let record = self.state.backups_of(original).filter(|record| record.inherits(&new.point));
+                let uid = matches!(source, Source::TenantWithUid(_)).then(|| self.state.data_uid_of(original).unwrap_or(original));
+                (uid, record.map(|it| it.extras.earlier.clone()).unwrap_or_default())
+            }
+            (_, Origin::Gone) => (None, Vec::new()),
+        }
     }
 
     /// Lets the original's agent know that a clone has a cluster, which may need the password.
@@ -51,13 +71,27 @@ impl Applier<'_> {
         }
     }
 
-    /// Ends the use of the other tenant's repository.
+    /// Gives a tenant a repository of its own. A tenant that has returned from a store keeps its backups, and a clone keeps none.
     pub(super) fn leave_origin(&mut self, id: TenantId) {
         let Some(origin) = self.state.backups_of(id).and_then(|backups| backups.extras.origin) else { return };
         if origin == Origin::Gone {
             self.remember_repository(id);
         }
         let now = self.state.wall_clock(self.time());
-        self.change_backups(id, |it| (it.extras.origin, it.repository, it.newest, it.since) = (None, None, None, now));
+        let is_new_level = self.state.level() >= FeatureLevel::RETURNING_TENANTS;
+        let inherits = origin == Origin::Gone && is_new_level;
+        let store = self.state.backups_of(id).and_then(|it| it.repository.as_ref()).map(|it| &it.store);
+        // In another store, the agent begins a repository with a new password.
+        let stays = |tenant: &Tenant| self.state.backup_policy(&tenant.spec).is_none_or(|policy| Some(&policy.store) == store);
+        let heir = self.state.tenant_by_id(id).filter(|tenant| inherits && stays(tenant)).map(|tenant| tenant.spec.name);
+        self.change_backups(id, |it| {
+            let continued = |(old, heir): (Repository, Name)| Repository { name: continuation(&old.name, &heir, now), ..old };
+            it.repository = it.repository.take().zip(heir).map(continued);
+            it.newest = it.newest.as_ref().filter(|_| it.repository.is_some()).map(Point::as_inherited);
+            (it.extras.origin, it.since) = (None, now);
+            if origin != Origin::Gone && is_new_level {
+                it.extras.earlier.clear();
+            }
+        });
     }
 }

@@ -148,8 +148,13 @@ impl Applier<'_> {
         }
     }
 
-    fn finish_restore(&mut self, cluster: ClusterId, id: TenantId, secrets: Vec<Resealed>) {
+    fn finish_restore(&mut self, cluster: ClusterId, id: TenantId, mut secrets: Vec<Resealed>) {
         let key = self.state.secret_key(cluster);
+        // An inherited backup has the given secrets that the tenant got with its return, but no later ones.
+        let record = self.state.backups_of(id).filter(|it| it.extras.origin.is_none());
+        let is_inherited = record.is_some_and(|it| it.restoring().is_some_and(|open| it.inherits(&open.point)));
+        let returned = self.state.tenant_by_id(id).filter(|_| is_inherited).map(|tenant| tenant.created);
+        secrets.retain(|it| returned.is_none_or(|returned| it.version <= returned));
         for Resealed { name, version, copy, .. } in secrets.into_iter().filter(|it| Some(it.copy.key) == key) {
             self.change_secrets(id, |secrets| {
                 if let Some(secret) = secrets.given.get_mut(&name).filter(|it| it.version == version && it.copy_for(key).is_none()) {

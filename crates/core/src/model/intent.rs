@@ -107,6 +107,8 @@ pub struct RestoreGuard {
     pub has_unlisted_data: bool,
     /// Whether the tenant stops so that one of its own backups can be restored.
     pub stops_for_restore: bool,
+    /// The value of `tenant.uid` in the class, if the tenant has the data of another tenant.
+    pub data_uid: Option<TenantId>,
 }
 
 impl TenantIntent {
@@ -135,6 +137,12 @@ impl TenantIntent {
     pub fn has_left(&self) -> bool {
         let is_switched = self.copy.as_ref().is_some_and(|copy| copy.side == Side::Source && copy.stage.is_switched());
         is_switched && matches!(self.role, Role::Stopped | Role::Absent)
+    }
+
+    /// The value of `tenant.uid` in the class.
+    #[must_use]
+    pub fn data_uid(&self) -> TenantId {
+        self.restore.data_uid.unwrap_or(self.id)
     }
 
     /// The class with its version, as in `shop@2.0.0`.

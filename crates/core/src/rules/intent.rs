@@ -85,6 +85,8 @@ pub fn of_tenant(state: &State, tenant: &Tenant, cluster: ClusterId) -> Option<T
             class_set_at: if old_copy.is_some() { Revision::default() } else { state.class_set_at(tenant.id) },
             stops_for_restore: restore.is_some_and(|it| it.stage != RestoreStage::Check),
             has_unlisted_data: volumes.is_empty() && known.iter().any(|(_, uid)| *uid == VolumeUid::OPERATED),
+            // Older agents do not run a tenant with this field, so it is left out if the class cannot use it.
+            data_uid: state.data_uid_of(tenant.id).filter(|_| class.is_some_and(|class| class.template.contains("uid"))),
         },
     })
 }

@@ -1,10 +1,32 @@
 //! Queries about backups.
 
+use serde::{Deserialize, Serialize};
+
 use super::State;
 use crate::model::backup::{BackupPolicy, Backups, Hold, Kept, LostPlace, Origin, Point, Restore, Store};
 use crate::model::{Cluster, Epoch, EventKind, Name, TenantId, TenantSpec};
 
+/// The UID of the tenant that began the data which another tenant has now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum DataUid {
+    V1(TenantId),
+}
+
 impl State {
+    /// The value of `tenant.uid` in a tenant's class, if the tenant has the data of another tenant.
+    #[must_use]
+    pub fn data_uid_of(&self, id: TenantId) -> Option<TenantId> {
+        self.records.data_uids.get(&id).map(|DataUid::V1(uid)| *uid)
+    }
+
+    /// The UID may be from another fleet. No later tenant gets it, because it would share the outside resources that are named by it.
+    pub(crate) fn set_data_uid(&mut self, id: TenantId, uid: TenantId) {
+        // No fleet counts further, and an invented UID must not use the 48 bits of the counter up.
+        let count = uid.0 % (1 << 40);
+        self.next_tenant = self.next_tenant.max(count + 1);
+        self.records.data_uids.insert(id, DataUid::V1(uid));
+    }
+
     #[must_use]
     pub fn backup_store(&self, name: &Name) -> Option<&Store> {
         self.records.backup_stores.get(name)

@@ -3,6 +3,7 @@
 //! To add a map, add one line to `records!`. The macro also adds the map to the state's digest, to snapshots and to the checks.
 //! `of` lists the parents with which a record is removed. Records without a parent are removed by the command that ends their purpose.
 
+use super::backups::DataUid;
 use super::digest::{self, Tag};
 use super::digest_map::Digested;
 use super::record_map::{AnyMap, Record, RecordMap};
@@ -235,6 +236,8 @@ records! {
     backups: TenantId => Backups, tag 151, section 151, of [Tenant];
     /// What protects the existing backups of tenants.
     kept_backups: TenantId => Kept, tag 157, section 157, of [Tenant];
+    /// Clones, and tenants that have returned from a store.
+    data_uids: TenantId => DataUid, tag 175, section 175, of [Tenant];
     /// Orphans from these places or earlier ones are stopped.
     lost_places: TenantId => LostPlace, tag 152, section 152, of [Tenant];
     /// Tenants that may sleep. Change it only with [`super::State::put_sleep`].

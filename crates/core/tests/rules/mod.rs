@@ -51,6 +51,7 @@ mod restore_fleet;
 mod restored_changes;
 mod restored_failures;
 mod restored_renting;
+mod returning;
 mod rollouts;
 mod secrets;
 mod sleeping;

@@ -6,7 +6,7 @@ use roadstead_api::v1;
 use roadstead_api::v1::backup_service_server::BackupService;
 use roadstead_core::model::backup::BackupCommand;
 use roadstead_core::model::{Ask, Retry};
-use roadstead_core::rules::backup::oldest;
+use roadstead_core::rules::backup::{Counted, gaps, oldest};
 use roadstead_wire::backup::{password, point, put_store, wall_time, wire_store};
 use roadstead_wire::check::{At, Check};
 use roadstead_wire::clone::new_tenant;
@@ -20,6 +20,7 @@ use super::change::ChangeCall;
 use super::class_checks::{check_values, why_values_differ};
 use super::context::Context;
 use super::dry_run::commit_or_try;
+use super::new_tenants;
 use crate::auth::Access;
 
 const TENANT: At<'_> = At::Top("tenant");
@@ -55,9 +56,16 @@ impl BackupService for Backups {
         let state = self.context.read(request.into_inner().consistency).await?;
         let stores = state.backup_stores().map(|it| v1::BackupStore { revision: Some(wire_revision(it.changed)), ..wire_store(&it.spec) });
         let stores = stores.collect();
-        let found = self.context.heavy(move || Ok(oldest(&state, wall_time()))).await?;
+        let (found, gaps) = self.context.heavy(move || Ok((oldest(&state, wall_time()), gaps(&state)))).await?;
         let (oldest_age, name) = found.map(|(age, tenant)| (wire_duration(age), tenant.spec.name.to_string())).unzip();
-        Ok(Response::new(v1::ListBackupStoresResponse { stores, oldest_tenant: name.unwrap_or_default(), oldest_age }))
+        let wire = |Counted { count, first }| Some(v1::CountedTenants { count, first: first.iter().map(ToString::to_string).collect() });
+        Ok(Response::new(v1::ListBackupStoresResponse {
+            stores,
+            oldest_tenant: name.unwrap_or_default(),
+            oldest_age,
+            without_backup: wire(gaps.without_backup),
+            with_live_backup: wire(gaps.with_live_backup),
+        }))
     }
 
     async fn delete_backup_store(
@@ -133,11 +141,19 @@ impl BackupService for Backups {
 
     async fn clone_tenant(&self, request: Request<v1::CloneTenantRequest>) -> Result<Response<v1::CloneTenantResponse>, Status> {
         let call = ChangeCall::receive(request)?;
-        let (retry, mut new) = call.check(new_tenant)?;
-        (new.spec.class, new.spec.version) = new.point.class.clone();
+        let state = self.context.state(true).await?;
+        let (retry, mut new) = call.check(|check, it| new_tenant(check, it, state.level()))?;
+        let warnings = new_tenants::prepare(&state, &call.message, &mut new);
         check_values(&self.context, &new.spec).await?;
         let checked = (retry, ask(BackupCommand::Create(Box::new(new))));
-        Ok(Response::new(v1::CloneTenantResponse { revision: self.change(&call.access, checked, call.message.dry_run).await? }))
+        Ok(Response::new(v1::CloneTenantResponse { revision: self.change(&call.access, checked, call.message.dry_run).await?, warnings }))
+    }
+
+    async fn try_recovery(&self, request: Request<v1::TryRecoveryRequest>) -> Result<Response<v1::TryRecoveryResponse>, Status> {
+        let principal = Access::of_request(&request)?.caller().principal.clone();
+        let (state, message) = (self.context.state(true).await?, request.into_inner());
+        let obstacles = self.context.heavy(move || new_tenants::try_recovery(&state, &principal, &message)).await?;
+        Ok(Response::new(v1::TryRecoveryResponse { obstacles }))
     }
 
     async fn unlock_backups(&self, request: Request<v1::UnlockBackupsRequest>) -> Result<Response<v1::UnlockBackupsResponse>, Status> {

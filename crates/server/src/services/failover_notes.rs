@@ -30,7 +30,7 @@ pub(super) fn add(state: &State, plan: &mut Plan) {
         let turns = turns.entry(planned.target).or_default();
         turns.sort_unstable();
         turns[0] += PREPARATION_S + point.bytes / (RATE_MB * 1_000_000);
-        planned.why += &format!(", {} min old; back in about {} min", minutes_since(point), turns[0].div_ceil(60));
+        planned.why += &format!(", {} min old, {}; back in about {} min", minutes_since(point), size(point.bytes), turns[0].div_ceil(60));
     }
     plan.notes.extend(turns.into_values().flatten().max().map(|seconds| {
         format!("the restores take about {} min, if each needs {PREPARATION_S} s and then reaches {RATE_MB} MB/s", seconds.div_ceil(60))
@@ -62,6 +62,13 @@ fn notes_on_failover(state: &State, plan: &Plan) -> Vec<String> {
         .chain(unknown)
         .chain(notes_on_backups(state, plan))
         .collect()
+}
+
+/// Rounded down, so that an almost empty backup stands out.
+fn size(bytes: u64) -> String {
+    let (unit, name) =
+        [(1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")].into_iter().find(|(unit, _)| bytes >= 10 * unit).unwrap_or((1, "B"));
+    format!("{}{name}", bytes / unit)
 }
 
 fn minutes_since(point: &Point) -> u64 {

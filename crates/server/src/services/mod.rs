@@ -6,7 +6,7 @@
 //!   change something), [`dry_run`], [`listing`] (pages), `schema_cache`, `sleep` and `class_checks`,
 //! - `PlacementService`: [`placement`], `owners`, `tenant_changes`, `place_request` and [`place_stream`], `tenant_reads`, `diff`, `watch_route`,
 //! - `SecretService`: [`secret`],
-//! - `BackupService`: [`backup`],
+//! - `BackupService`: [`backup`], `new_tenants` (clones, and tenants that return from a store),
 //! - `FleetService`: [`fleet`], `cluster_facts`, `try_changes`,
 //! - `AgentService`: `reported_versions`, [`agent`], `intents`,
 //! - `MigrationService`: [`migration`], `move_warnings`, `move_checks` (obstacles before a move),
@@ -35,6 +35,7 @@ mod watch_route;
 
 pub mod secret;
 pub mod backup;
+mod new_tenants;
 mod superseded;
 mod failover_notes;
 

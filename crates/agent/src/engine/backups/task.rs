@@ -67,8 +67,15 @@ pub(in crate::engine) async fn list(
     let asked = roadstead_wire::values::tenant_id(&tenant.uid).zip(tenant.backup.as_ref().and_then(roadstead_wire::backup_agents::intent));
     let (key, (id, intent)) =
         key.zip(asked).ok_or_else(|| Failed::Refused("its agent does not know the repository at present".to_owned()))?;
-    let backups = open(&interpreter, &key, id, &intent).await?.list().await?.iter().map(wire_point).collect();
+    let backups = open(&interpreter, &key, id, &intent).await?.list_with_inherited(&intent.record).await?.iter().map(wire_point).collect();
     Ok(v1::AnswerDiffRequest { backups: Some(v1::ListBackupsResponse { backups }), ..Default::default() })
+}
+
+/// Lets a session read the repository of an inherited backup. Returns the backup as its repository has it.
+fn point_in(session: &mut Session, inherited: Option<(Repository, Point)>, wanted: &Point) -> Point {
+    let Some((repository, found)) = inherited else { return wanted.clone() };
+    session.switch_to(repository);
+    found
 }
 
 fn check_complete(left_out: &[String]) -> Result<(), Failed> {
@@ -110,6 +117,7 @@ impl Task {
 
     async fn carry_out(&mut self, interpreter: &impl Interpreter, work: Work) -> Result<Vec<Resealed>, Failed> {
         let repository = open(interpreter, &self.key, self.tenant.intent.id, &self.backup).await?;
+        let inherited = self.find_inherited(&repository, work).await?;
         let mut owner = self.tenant.clone();
         // A tenant does not claim a namespace with a lost volume or a later epoch, but the data there must be saved too.
         if let (Work::Restore(_, RestoreStage::Save), NamespaceSeen::Ours(epoch)) = (work, &self.seen.namespace) {
@@ -123,11 +131,14 @@ impl Task {
                 return Err(Failed::Refused(why));
             }
             (Work::BackUp(cause, consistency), _) => self.back_up(&mut session, self.point(cause, consistency)).await?,
-            (Work::Restore(_, RestoreStage::Check), Some(point)) => session.check(&point).await?,
+            (Work::Restore(_, RestoreStage::Check), Some(point)) => {
+                let point = point_in(&mut session, inherited, &point);
+                session.check(&point).await?;
+            }
             (Work::Restore(_, RestoreStage::Save), _) if has_data => self.save(&mut session).await?,
             // If the tenant has run in this epoch, a restored service has only forgotten the end of this stage.
             (Work::Restore(id, RestoreStage::Write), Some(point)) if self.seen.receiving => {
-                return self.write(&mut session, id, &point).await;
+                return self.write(&mut session, id, &point, inherited).await;
             }
             (Work::Restore(..), _) => {}
             (Work::Verify(_), _) => {
@@ -136,6 +147,17 @@ impl Task {
             (Work::Erase(_), _) => session.erase(&self.backup.record).await?,
         }
         Ok(Vec::new())
+    }
+
+    /// Where a restore finds its backup, if that is from before the tenant's return from the store.
+    async fn find_inherited(&self, own: &Repository, work: Work) -> Result<Option<(Repository, Point)>, Failed> {
+        let (record, reads) = (&self.backup.record, matches!(work, Work::Restore(_, RestoreStage::Check | RestoreStage::Write)));
+        let Some(restore) = record.restoring().filter(|restore| reads && record.inherits(&restore.point)) else { return Ok(None) };
+        // A failover looks for a later backup in the tenant's own repository.
+        if record.newest.is_none() && record.extras.origin.is_none() {
+            own.create_if_missing().await?;
+        }
+        own.find_inherited(record, &restore.point).await.map(Some)
     }
 
     fn point(&self, cause: Cause, consistency: Consistency) -> Point {
@@ -195,7 +217,13 @@ impl Task {
     }
 
     /// Returns the given secrets that this cluster cannot open yet.
-    async fn write(&mut self, session: &mut Session, id: Revision, point: &Point) -> Result<Vec<Resealed>, Failed> {
+    async fn write(
+        &mut self,
+        session: &mut Session,
+        id: Revision,
+        point: &Point,
+        inherited: Option<(Repository, Point)>,
+    ) -> Result<Vec<Resealed>, Failed> {
         let is_new_tenant = self.backup.record.extras.origin.is_some();
         let is_failover = !is_new_tenant && self.tenant.intent.refill != Some(Refill::Saved);
         if !is_new_tenant && let Some(unknown) = session.newest().await?.filter(|found| Some(found) > self.backup.record.newest.as_ref()) {
@@ -216,14 +244,17 @@ impl Task {
         if is_failover && session.finds_data(id, intent.epoch, has_volumes).await? {
             self.save(session).await?;
         }
-        let mut given = session.write(id, intent.epoch, point).await?.given;
+        // The versions of the secrets in such a backup are those of another tenant.
+        let is_foreign = is_new_tenant || inherited.is_some();
+        let point = point_in(session, inherited, point);
+        let mut given = session.write(id, intent.epoch, &point).await?.given;
         let resealed = intent.secrets.given.iter().filter(|secret| secret.sealed.is_none()).filter_map(|secret| {
             let (version, values) = given.remove(secret.name.as_str())?;
             let values = SecretValues::new(values.into_iter().map(|(key, value)| (key, value.0)).collect()).ok()?;
             Some(Resealed {
                 tenant: intent.id,
                 name: secret.name.clone(),
-                version: if is_new_tenant { secret.version } else { version },
+                version: if is_foreign { secret.version } else { version },
                 copy: seal(self.key.public(), intent.id, &secret.name, &values).ok()?,
             })
         });

@@ -1,6 +1,7 @@
 // Types that the page's modules share. `cargo xtask test ui-lint` generates the types of the API from `proto/`.
 
 export type * from "roadstead/v1/admin.js";
+export type * from "roadstead/v1/backup.js";
 export type * from "roadstead/v1/fleet.js";
 export type * from "roadstead/v1/migration.js";
 export type * from "roadstead/v1/placement.js";

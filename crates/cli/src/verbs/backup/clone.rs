@@ -10,6 +10,7 @@ use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::backups::{document, phrase};
 use crate::output::flags::Report;
+use crate::output::print_note;
 use crate::verbs::waiting::{WAIT_FLAGS, WaitFlags};
 
 /// Arguments of `roadstead clone`.
@@ -66,9 +67,19 @@ impl CloneTenant {
                 ..spec
             });
             let (tenant, original, backup) = (name.clone(), original.name, Some(backup.clone()));
-            let request =
-                v1::CloneTenantRequest { request_id: request_id(), tenant, dry_run, spec, backup, original, ..Default::default() };
-            send!(client, &format!("clone tenant/{}", self.tenant), backup, clone_tenant, request)?;
+            let allow_egress = Some(self.egress);
+            let request = v1::CloneTenantRequest {
+                request_id: request_id(),
+                tenant,
+                dry_run,
+                spec,
+                backup,
+                original,
+                allow_egress,
+                ..Default::default()
+            };
+            let answer = send!(client, &format!("clone tenant/{}", self.tenant), backup, clone_tenant, request)?;
+            answer.warnings.iter().for_each(|warning| print_note!("warning: tenant/{name}: {warning}"));
         }
         self.report.text(&format!("tenant/{name} created from {}{}\n", phrase(&backup), if dry_run { " (dry run)" } else { "" }));
         warn_if_live(name, &backup);

@@ -12,6 +12,10 @@ use crate::failure::{Exit, Failure};
 use crate::output::{out, print_note};
 use crate::verbs::waiting::Waiting;
 
+/// A name may have passed from one owner to another.
+const WHOSE: &str =
+    "other owners may have had this name, and `roadstead restore FOLDER --recovery-key FILE --dry-run` names a folder's owner";
+
 /// Returns a failure for the earlier repositories that stay readable, if there are any. They do not prevent the purge.
 pub(in crate::verbs) async fn erase(
     client: &Client,
@@ -30,7 +34,7 @@ pub(in crate::verbs) async fn erase(
         expected_revision: None,
     };
     send!(client, &what, placement, release_tenant, purge).map_err(Failure::from).map_err(|failure| match failure.exit {
-        Exit::NotFound => failure.hint(format!("if it was purged, delete the folders {name}.* in its store")),
+        Exit::NotFound => failure.hint(format!("if it was purged, delete its folders {name}.* in its store; {WHOSE}")),
         _ => failure,
     })?;
     let tenant = client.tenant(name, false).await?;
@@ -41,7 +45,7 @@ pub(in crate::verbs) async fn erase(
     let now = send!(client, &what, backup, erase_backups, request)?.revision.as_ref().and_then(revision).unwrap_or_default();
     if tenant_id(&tenant.uid) < Some(TenantId::new(now.incarnation, 0)) {
         print_note!(
-            "warning: a restore of the service may have forgotten repositories of tenant/{name}: check the folders {name}.* in all stores"
+            "warning: a restore of the service may have forgotten repositories of tenant/{name}: check the folders {name}.* in all stores; {WHOSE}"
         );
     }
     let next = "the tenant is not deleted: run this command again";
@@ -52,8 +56,7 @@ pub(in crate::verbs) async fn erase(
             // The purge may wait for a long time, and the service forgets this list with the tenant.
             status.earlier.iter().for_each(|location| print_note!("warning: {location} is not erased"));
             let left = Failure::failed(format!("earlier backups of tenant/{name} may still be readable: {}", status.earlier.join(", ")));
-            let hint =
-                "delete these folders, and check all others with a tenant's name: the service knows none from before an earlier purge";
+            let hint = format!("delete these folders. The service knows none from before an earlier purge, so check the others; {WHOSE}");
             return Ok((!status.earlier.is_empty()).then(|| left.hint(hint)));
         }
         if let Some(why) = status.erasure.map_or_else(|| Some("a request for a backup has ended the erasure".to_owned()), |it| it.error) {

@@ -1,218 +1,311 @@
-//! `restore --recovery-key`: creates the tenants that only a store has. This process reads their specs and classes with restic.
+//! `restore --recovery-key`: creates the tenants that only a store has, with the specs and classes in their backups.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::{StreamExt, stream};
-use roadstead_agent::backup::{Repository, Saved};
+use roadstead_agent::backup::Saved;
 use roadstead_api::v1;
 use roadstead_client::{Client, request_id, send};
-use roadstead_seal::repository::recover;
-use roadstead_wire::backup::{tenant_of_repository, wire_point};
-use serde_json::json;
+use roadstead_wire::backup::tenant_of_repository;
+use roadstead_wire::clone::MAX_INHERITED;
+use serde_json::{Value, json};
 
+use super::forecast::forecast;
+use super::found::{Found, Read};
+use super::hostnames::leave_to_last_owners;
 use super::keys::Keys;
 use super::recovery::Recovery;
-use super::restoring::{began, last_at, warn_if_live};
-use super::status_of;
+use super::restoring::warn_if_live;
+use super::{bucket, status_of};
 use crate::failure::{BatchResult, Exit, Failure};
-use crate::output::backups::{document, phrase, time};
+use crate::output::backups::{document, phrase};
 use crate::output::flags::Report;
 use crate::output::{print_note, status};
-use crate::verbs::settling::until_settled;
+use crate::verbs::settling::{read_tenants, until_settled};
 use crate::verbs::waiting::Waiting;
 
-/// How many tenants' repositories are read at a time. Each run of restic keeps a core busy for half a second.
+/// How many tenants are read or created at a time. Each run of restic keeps a core busy for half a second.
 const AT_ONCE: usize = 8;
-/// How many backups a refusal offers.
-const LISTED: usize = 6;
+const NEEDS_PLACE: &str = "add the clusters that it needs, or apply it with other constraints; then run this command again";
 
 pub(super) struct Gone<'a> {
     pub(super) client: &'a Client,
     pub(super) keys: Keys,
     pub(super) at: Option<jiff::Timestamp>,
+    /// The location of a store whose tenants all return, apart from the deleted ones.
+    pub(super) from: Option<&'a str>,
+    /// Another name for the only tenant.
+    pub(super) new_name: Option<&'a str>,
     pub(super) report: Report,
 }
 
-struct Found {
-    store: String,
-    repository: String,
-    /// When the repository's oldest backup began.
-    since: (i64, i32),
-    /// If a restore has followed the last backup, which may so have data that was given up: the times of the last backups.
-    doubtful: Option<Vec<String>>,
-    backup: v1::Backup,
-    saved: Saved,
+/// What the command does about one name.
+enum Choice {
+    Create(Box<Found>),
+    /// An earlier run has created the tenant from this backup.
+    Follow {
+        backup: v1::Backup,
+        is_placed: bool,
+    },
+    Nothing,
+}
+
+/// What the stores have, and what has become of it so far.
+#[derive(Default)]
+struct Work {
+    new: v1::TryRecoveryRequest,
+    /// The tenants whose restores have begun.
+    open: BTreeSet<String>,
+    /// Those that an earlier run has created, and that are in no cluster.
+    waiting: BTreeSet<String>,
+    documents: Vec<Value>,
+    all: BatchResult,
 }
 
 impl Gone<'_> {
     /// `names` are repositories, or tenants in folders. Without `waiting`, this is a dry run. Returns the restored tenants.
-    pub(super) async fn restore(&self, names: &[String], waiting: Option<Waiting>) -> Result<Vec<String>, Failure> {
+    pub(super) async fn restore(mut self, names: &[String], waiting: Option<Waiting>) -> Result<Vec<String>, Failure> {
+        if let Some(location) = self.from {
+            self.keys.limit_to(location)?;
+        }
         if self.keys.stores().next().is_none() {
-            return Err(Failure::usage("no store has this recovery key").hint("apply its BackupStore first; see `roadstead get stores`"));
+            return Err(Failure::usage("no store has this recovery key").hint("name the store with --from; see `roadstead get stores`"));
         }
-        let (mut all, mut open, mut documents) = (BatchResult::default(), BTreeSet::new(), Vec::new());
-        let wanted = self.repositories(names);
-        let begin = |(name, repositories): (String, BTreeSet<String>)| async move {
-            (self.begin(&name, &repositories, waiting.is_none()).await, name)
-        };
-        let mut begun = stream::iter(wanted).map(begin).buffered(AT_ONCE);
-        while let Some((result, name)) = begun.next().await {
-            all.add(result.map(|backup| {
-                documents.push(json!({"tenant": name, "backup": document(&backup)}));
-                open.insert(name);
-            }))?;
+        let (mut work, dry_run) = (self.read(self.repositories(names).await?).await?, waiting.is_none());
+        let has_hostnames = |it: &v1::Tenant| it.spec.as_ref().is_some_and(|spec| !spec.hostnames.is_empty());
+        let living = self.client.tenants_wanted("", false, usize::MAX, has_hostnames).await?;
+        for (name, hostname) in leave_to_last_owners(&mut work.new.tenants, &living, self.new_name.is_some()) {
+            print_note!("warning: tenant/{name} returns without the hostname {hostname}, which has passed to another tenant");
         }
+        let obstacles = forecast(self.client, &work.new).await?;
+        for (name, obstacle) in obstacles.iter().filter(|(_, obstacle)| !obstacle.refused) {
+            print_note!("warning: tenant/{name} can get no place: {}", obstacle.why);
+        }
+        self.create_all(&mut work, &obstacles, dry_run).await?;
+        // The recovery of a fleet does not wait for tenants that get no place.
+        let foreseen = obstacles.into_values().filter(|it| !it.refused).map(|it| it.tenant);
+        let unplaced = BTreeSet::from_iter(foreseen.chain(work.waiting.iter().cloned()).filter(|_| self.from.is_some()));
         let mut restored = Vec::new();
         if let Some(waiting) = waiting {
-            restored = Recovery::of_new_tenants(self.keys.clone(), open).follow(self.client, &mut all, waiting).await?;
-            until_settled(self.client, &restored, &restored.iter().cloned().collect(), waiting)
-                .await
-                .or_else(|failure| all.add(Err(failure)))?;
+            self.keys.read_stores(self.client).await?;
+            restored = self.follow(&work.open - &unplaced, &mut work.all, waiting).await?;
+            let mut late = BTreeSet::new();
+            for (name, tenant) in read_tenants(self.client, &(&work.open & &unplaced)).await? {
+                match tenant.and_then(|it| it.status).filter(|status| status.binding.is_none()) {
+                    Some(status) => {
+                        work.all.add(Err(Failure::failed(format!("tenant/{name} waits: {}", status.reason)).hint(NEEDS_PLACE)))?
+                    }
+                    None => _ = late.insert(name),
+                }
+            }
+            restored.extend(self.follow(late, &mut work.all, waiting).await?);
+        } else if !unplaced.is_empty() {
+            work.all.add(Err(Failure::failed(format!("tenants that can get no place: {}", unplaced.len()))))?;
         }
-        self.report.document(&documents)?;
-        all.finish().map(|()| restored)
+        self.report.document(&work.documents)?;
+        work.all.finish().map(|()| restored)
     }
 
-    /// By tenant. restic cannot list the folders of a bucket.
-    fn repositories(&self, names: &[String]) -> BTreeMap<String, BTreeSet<String>> {
-        let entries = self.keys.stores().filter_map(|(_, store, _)| std::fs::read_dir(&store.location).ok()).flatten().flatten();
-        let in_folders = entries.filter_map(|entry| entry.file_name().into_string().ok());
+    async fn follow(&self, open: BTreeSet<String>, all: &mut BatchResult, waiting: Waiting) -> Result<Vec<String>, Failure> {
+        if open.is_empty() {
+            return Ok(Vec::new());
+        }
+        let restored = Recovery::of_new_tenants(self.keys.clone(), open).follow(self.client, all, waiting).await?;
+        until_settled(self.client, &restored, &restored.iter().cloned().collect(), waiting)
+            .await
+            .or_else(|failure| all.add(Err(failure)))?;
+        Ok(restored)
+    }
+
+    /// By tenant.
+    async fn repositories(&self, names: &[String]) -> Result<BTreeMap<String, BTreeSet<String>>, Failure> {
+        let is_wanted =
+            |folder: &String| tenant_of_repository(folder).is_some_and(|it| names.is_empty() || names.iter().any(|name| name == it));
+        let mut all = names.to_vec();
+        for (_, store, _) in self.keys.stores().filter(|_| names.is_empty() || names.iter().any(|name| !name.contains('.'))) {
+            match bucket::folders(&store.location).await {
+                Ok(folders) => all.extend(folders.into_iter().filter(is_wanted)),
+                Err(failure) if self.from.is_some() => return Err(failure),
+                Err(failure) => print_note!("note: {}", failure.message),
+            }
+        }
         let mut found = BTreeMap::<String, BTreeSet<_>>::new();
-        for name in
-            in_folders.filter(|it| tenant_of_repository(it).is_some_and(|it| names.iter().any(|name| name == it))).chain(names.to_vec())
-        {
-            let tenant = tenant_of_repository(&name);
-            found.entry(tenant.unwrap_or(&name).to_owned()).or_default().extend(tenant.map(|_| name.clone()));
+        for name in &all {
+            let tenant = tenant_of_repository(name);
+            found.entry(tenant.unwrap_or(name).to_owned()).or_default().extend(tenant.map(|_| name.clone()));
         }
-        found
+        match found.len() {
+            0 => Err(Failure::new(Exit::NotFound, "the store has no repositories").hint("give the `location` of its BackupStore")),
+            2.. if self.new_name.is_some() => Err(Failure::usage("--as needs the repositories of one tenant")),
+            _ => Ok(found),
+        }
     }
 
-    async fn begin(&self, name: &str, repositories: &BTreeSet<String>, dry_run: bool) -> Result<v1::Backup, Failure> {
-        let (client, what) = (self.client, format!("restore tenant/{name}"));
-        if let Ok(tenant) = client.tenant(name, false).await {
-            return self.begun_earlier(&tenant, repositories).ok_or_else(|| {
-                Failure::failed(format!("tenant/{name} exists, and stays as it is"))
-                    .hint("restore it without --recovery-key, or wait until it is purged")
-            });
+    async fn read(&self, wanted: BTreeMap<String, BTreeSet<String>>) -> Result<Work, Failure> {
+        let choose = |(saved_name, repositories): (String, BTreeSet<String>)| async move {
+            let (name, mut left_out) = (self.new_name.unwrap_or(&saved_name).to_owned(), Vec::new());
+            (self.choose(&name, &repositories, &mut left_out).await, name, left_out)
+        };
+        let (mut work, mut chosen) = (Work::default(), stream::iter(wanted).map(choose).buffered(AT_ONCE));
+        while let Some((choice, name, left_out)) = chosen.next().await {
+            for (repository, why) in left_out {
+                self.report.text(&format!("{repository} is left out: {why}\n"));
+                work.documents.push(json!({"tenant": name, "repository": repository, "leftOut": why}));
+            }
+            match choice {
+                Ok(Choice::Create(found)) => self.add(&mut work.new, name, *found),
+                Ok(Choice::Follow { backup, is_placed }) => {
+                    work.waiting.extend((!is_placed).then(|| name.clone()));
+                    work.begun(name, &backup)?;
+                }
+                Ok(Choice::Nothing) => {}
+                Err(failure) => work.all.add(Err(failure))?,
+            }
         }
-        let Found { store, repository, backup, saved: Saved { tenant, class, secrets }, .. } = self.find(name, repositories).await?;
-        let has_class = client.class(&class.name, &class.version, false).await.is_ok();
-        // The service refuses this if it has another class with that version, which might not find the data.
-        let request = v1::PutClassRequest { request_id: request_id(), class: Some(class), dry_run, skip_newest: true, from_backup: true };
-        send!(client, &format!("{what} with the class of its backup"), fleet, put_class, request)?;
-        let (spec, original) = (tenant.spec, String::new());
-        let line = format!("tenant/{name} of {} created from {}", spec.as_ref().map_or("", |spec| &spec.owner), phrase(&backup));
-        if has_class || !dry_run {
-            let (tenant, backup) = (name.to_owned(), Some(backup.clone()));
-            let request =
-                v1::CloneTenantRequest { request_id: request_id(), tenant, dry_run, spec, backup, original, store, repository, secrets };
-            send!(client, &what, backup, clone_tenant, request)?;
+        if work.new.tenants.is_empty() && work.open.is_empty() {
+            work.all.finish()?;
+            if self.keys.stores().any(|(name, ..)| name.is_empty()) {
+                return Err(Failure::failed("no tenant of this store can return").hint("check that the recovery key is that of this store"));
+            }
         }
-        self.report.text(&format!("{line}{}\n", if dry_run { " (dry run)" } else { "" }));
-        warn_if_live(name, &backup);
-        Ok(backup)
+        if let Some(store) = work.new.stores.first() {
+            work.new.tenants.iter_mut().for_each(|request| request.store.clone_from(&store.name));
+        }
+        work.new.tenants.sort_by_key(|it| Reverse(it.spec.as_ref().map(|spec| spec.priority)));
+        Ok(work)
+    }
+
+    async fn choose(
+        &self,
+        name: &str,
+        repositories: &BTreeSet<String>,
+        left_out: &mut Vec<(String, &'static str)>,
+    ) -> Result<Choice, Failure> {
+        let existing = self.client.tenant(name, false).await.ok();
+        if let Some(backup) = existing.as_ref().and_then(|tenant| self.begun_earlier(tenant, repositories)) {
+            return Ok(Choice::Follow { backup, is_placed: existing.and_then(|it| it.status?.binding).is_some() });
+        }
+        let mut read = Read::of(&self.keys, repositories, self.at).await?;
+        if self.from.is_some() {
+            *left_out = read.leave_out_ended();
+            let own = existing.as_ref().map(|tenant| status_of(tenant).repository);
+            left_out.extend(
+                read.found.extract_if(.., |it| Some(&it.repository) == own.as_ref()).map(|it| (it.repository, "its tenant exists")),
+            );
+            if read.found.is_empty() && !left_out.is_empty() {
+                return Ok(Choice::Nothing);
+            }
+        }
+        let found = read.latest(name)?;
+        let Some(existing) = existing else { return Ok(Choice::Create(Box::new(found))) };
+        let rename =
+            format!("`roadstead restore {} --as NAME --recovery-key FILE` brings this backup under another name", found.repository);
+        let [present, saved] = [&existing, &found.saved.tenant].map(|it| it.spec.as_ref().map_or("", |spec| &spec.owner));
+        if present != saved {
+            return Err(Failure::failed(format!("the backup is of {saved}, but tenant/{name} now belongs to {present}")).hint(rename));
+        }
+        let is_own = status_of(&existing).repository == found.repository;
+        let failure = Failure::failed(format!("tenant/{name} exists, and stays as it is")).hint(rename);
+        Err(if is_own { failure.hint("to replace its data, restore it without --recovery-key") } else { failure })
     }
 
     /// The backup with which an earlier run of this command has created a tenant.
     fn begun_earlier(&self, tenant: &v1::Tenant, repositories: &BTreeSet<String>) -> Option<v1::Backup> {
         let known = status_of(tenant);
-        let source = if known.origin.is_some() {
-            &known.repository
-        } else {
-            known.earlier.last().filter(|_| self.at.is_none())?.rsplit('/').next()?
+        let mut earlier = known.earlier.iter().filter_map(|location| location.rsplit('/').next());
+        let is_from_these = match known.origin {
+            Some(_) => repositories.contains(&known.repository),
+            None => self.at.is_none() && earlier.any(|name| repositories.contains(name)),
         };
-        let backup = known.restore.filter(|_| repositories.contains(source) && status::deletion(tenant).is_none())?.backup?;
+        let backup = known.restore.filter(|_| is_from_these && status::deletion(tenant).is_none())?.backup?;
         self.report.text(&format!("tenant/{} unchanged: it was created from {}\n", tenant.name, phrase(&backup)));
         Some(backup)
     }
 
-    /// The latest backup in any of a tenant's repositories. All of them must be readable, because each could have the latest.
-    async fn find(&self, name: &str, repositories: &BTreeSet<String>) -> Result<Found, Failure> {
-        let mut found = Vec::new();
-        for repository in repositories {
-            let mut errors = Vec::new();
-            for (store, spec, key) in self.keys.stores() {
-                let location = format!("{}/{repository}", spec.location.trim_end_matches('/'));
-                let opened = Repository::of_environment(location, recover(repository, key).unwrap_or_default());
-                match self.read(store, repository, opened).await {
-                    Ok(read) => found.extend(read),
-                    Err(why) => errors.push(format!("store/{store}: {why}")),
-                }
-            }
-            if errors.len() == self.keys.stores().count() {
-                return Err(Failure::failed(format!("cannot read {repository}: {}", errors.join("; ")))
-                    .hint("restic needs the store's credentials in the environment; to do without this repository, name only the others"));
-            }
+    fn add(&self, new: &mut v1::TryRecoveryRequest, name: String, found: Found) {
+        let Found { store, repository, backup, saved, .. } = found;
+        let Saved { tenant, class, secrets, data_uid, mut inherited, store: saved_store } = saved;
+        // The backups of older agents do not describe their store, so any other description replaces a guess.
+        if store.is_empty() && (new.stores.is_empty() || saved_store.is_some()) {
+            let policy = tenant.spec.as_ref().and_then(|spec| spec.backup.as_ref()).or(class.backup.as_ref());
+            let guess = v1::BackupStore { name: policy.map(|it| it.store.clone()).unwrap_or_default(), ..Default::default() };
+            new.stores = Vec::from_iter(self.keys.undeclared_like(saved_store.unwrap_or(guess)));
         }
-        latest(name, found)
-    }
-
-    async fn read(&self, store: &str, name: &str, repository: Repository) -> Result<Option<Found>, roadstead_agent::interpreter::Failed> {
-        let points = repository.clone().list().await?;
-        let all = Vec::from_iter(points.iter().map(wire_point));
-        let Some(backup) = last_at(&all, self.at.unwrap_or(jiff::Timestamp::MAX)) else { return Ok(None) };
-        let Some(point) = points.iter().find(|point| wire_point(point) == backup) else { return Ok(None) };
-        let last_times = || all.iter().rev().take(LISTED).map(|it| format!("{} ({:?})", time(it), it.cause())).collect();
-        Ok(Some(Found {
-            store: store.to_owned(),
-            repository: name.to_owned(),
-            since: all.iter().map(began).min().unwrap_or_default(),
-            doubtful: (self.at.is_none() && points.last() != Some(point)).then(last_times),
-            saved: repository.saved(point).await?,
+        if !new.classes.contains(&class) {
+            new.classes.push(class);
+        }
+        inherited.truncate(MAX_INHERITED);
+        let (spec, backup) = (tenant.spec, Some(backup));
+        new.tenants.push(v1::CloneTenantRequest {
+            tenant: name,
+            spec,
             backup,
-        }))
+            store,
+            repository,
+            secrets,
+            data_uid,
+            inherited,
+            ..Default::default()
+        });
     }
-}
 
-/// Refuses to choose between repositories that do not continue each other.
-fn latest(name: &str, mut found: Vec<Found>) -> Result<Found, Failure> {
-    let owners: BTreeSet<_> = found.iter().filter_map(|it| Some(&it.saved.tenant.spec.as_ref()?.owner)).collect();
-    let each = Vec::from_iter(found.iter().map(|it| format!("{} has {}", it.repository, phrase(&it.backup)))).join("; ");
-    if owners.len() > 1 {
-        return Err(Failure::failed(format!("several owners had a tenant/{name}: {each}")).hint("name one repository"));
-    }
-    found.sort_by_key(|it| began(&it.backup));
-    if let Some(last) = found.last()
-        && let Some(other) = found.iter().rfind(|it| it.repository != last.repository)
-    {
-        if began(&other.backup) > last.since {
-            return Err(Failure::failed(format!("tenant/{name} ran twice, as in a rehearsal: {each}")).hint("name one repository"));
+    async fn create_all(&self, work: &mut Work, obstacles: &BTreeMap<String, v1::RecoveryObstacle>, dry_run: bool) -> Result<(), Failure> {
+        let (client, new) = (self.client, std::mem::take(&mut work.new));
+        let dry = if dry_run { " (dry run)" } else { "" };
+        for store in &new.stores {
+            let request =
+                v1::PutBackupStoreRequest { request_id: request_id(), store: Some(store.clone()), dry_run, expected_revision: None };
+            send!(client, &format!("declare store/{}", store.name), backup, put_backup_store, request)
+                .map_err(|error| Failure::from(error).hint("apply the BackupStore yourself, and run this command again"))?;
+            self.report.text(&format!("store/{} created{dry}\n", store.name));
         }
-        print_note!("warning: tenant/{name} has several repositories, and the latest backup wins: {each}");
+        // The service cannot check a single request against a store that a dry run has not declared.
+        let may_ask = !dry_run || new.stores.is_empty();
+        let create = async |request: &v1::CloneTenantRequest| match obstacles.get(&request.tenant).filter(|it| it.refused) {
+            Some(refusal) => Err(Failure::failed(format!("cannot restore tenant/{}: {}", request.tenant, refusal.why))),
+            None if may_ask => self.create(&new.classes, request, dry_run).await,
+            None => Ok(Vec::new()),
+        };
+        let mut created = stream::iter(&new.tenants).map(create).buffered(AT_ONCE).zip(stream::iter(&new.tenants));
+        while let Some((result, v1::CloneTenantRequest { tenant: name, spec, backup, .. })) = created.next().await {
+            let (owner, backup) = (spec.as_ref().map_or("", |spec| &spec.owner), backup.clone().unwrap_or_default());
+            match result {
+                Ok(warnings) => {
+                    self.report.text(&format!("tenant/{name} of {owner} created from {}{dry}\n", phrase(&backup)));
+                    warnings.iter().for_each(|warning| print_note!("warning: tenant/{name}: {warning}"));
+                    warn_if_live(name, &backup);
+                    work.begun(name.clone(), &backup)?;
+                }
+                Err(failure) => work.all.add(Err(failure))?,
+            }
+        }
+        Ok(())
     }
-    if let Some(times) = found.last().and_then(|it| it.doubtful.as_ref()) {
-        return Err(Failure::failed(format!("a restore has followed the last backup of tenant/{name}, and may have given its data up"))
-            .hint(format!("choose a backup with --at; the last ones are {}", times.join(", "))));
+
+    /// Returns the warnings of the service.
+    async fn create(&self, classes: &[v1::Class], request: &v1::CloneTenantRequest, dry_run: bool) -> Result<Vec<String>, Failure> {
+        let (client, what) = (self.client, format!("restore tenant/{}", request.tenant));
+        let v1::Backup { class: name, version, .. } = request.backup.clone().unwrap_or_default();
+        let has_class = client.class(&name, &version, false).await.is_ok();
+        for class in classes.iter().filter(|class| class.name == name && class.version == version) {
+            // The service refuses this if it has another class with that version, which might not find the data.
+            let put =
+                v1::PutClassRequest { request_id: request_id(), class: Some(class.clone()), dry_run, skip_newest: true, from_backup: true };
+            send!(client, &format!("{what} with the class of its backup"), fleet, put_class, put)?;
+        }
+        if dry_run && !has_class {
+            return Ok(Vec::new());
+        }
+        let request = v1::CloneTenantRequest { request_id: request_id(), dry_run, ..request.clone() };
+        Ok(send!(client, &what, backup, clone_tenant, request)?.warnings)
     }
-    found.pop().ok_or_else(|| {
-        Failure::new(Exit::NotFound, format!("tenant/{name} has no such backup"))
-            .hint(format!("for a bucket, name its folder {name}.DIGITS"))
-    })
 }
 
-#[cfg(test)]
-mod tests {
-    use roadstead_core::model::Timestamp;
-    use roadstead_wire::values::wire_timestamp;
-
-    use super::*;
-
-    fn written(repository: &str, first: i64, last: u64) -> Found {
-        let backup = v1::Backup { time: Some(wire_timestamp(Timestamp(last * 1000))), ..Default::default() };
-        let saved = Saved { tenant: Default::default(), class: Default::default(), secrets: Default::default() };
-        Found { store: "vault".to_owned(), repository: repository.to_owned(), since: (first, 0), doubtful: None, backup, saved }
-    }
-
-    #[test]
-    fn a_later_repository_wins_unless_both_were_written_at_the_same_time() {
-        let chosen = |first| latest("acme", vec![written("new", first, 9), written("old", 1, 5)]).ok().map(|it| it.repository);
-        assert_eq!([6, 4].map(chosen), [Some("new".to_owned()), None]);
-    }
-
-    #[test]
-    fn only_the_latest_repository_must_end_with_a_backup() {
-        let doubtful = |found| Found { doubtful: Some(Vec::new()), ..found };
-        assert!(latest("acme", vec![written("new", 6, 9), doubtful(written("old", 1, 5))]).is_ok());
-        assert!(latest("acme", vec![doubtful(written("new", 6, 9)), written("old", 1, 5)]).is_err());
+impl Work {
+    fn begun(&mut self, name: String, backup: &v1::Backup) -> Result<(), Failure> {
+        self.documents.push(json!({"tenant": name, "backup": document(backup)}));
+        self.open.insert(name);
+        self.all.add(Ok(()))
     }
 }

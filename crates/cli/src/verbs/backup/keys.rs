@@ -110,7 +110,8 @@ impl KeyFiles {
     }
 
     pub(super) async fn open(&self, client: &Client) -> Result<Keys, Failure> {
-        Ok(Keys { keys: self.recovery_key.iter().map(|file| read(file)).collect::<Result<_, _>>()?, stores: client.stores(false).await? })
+        let keys = self.recovery_key.iter().map(|file| read(file)).collect::<Result<_, _>>()?;
+        Ok(Keys { keys, stores: client.stores(false).await?, hidden: Vec::new() })
     }
 }
 
@@ -118,9 +119,42 @@ impl KeyFiles {
 pub(super) struct Keys {
     keys: Vec<ClusterKey>,
     stores: Vec<v1::BackupStore>,
+    /// The stores that [`Self::limit_to`] has left out.
+    hidden: Vec<v1::BackupStore>,
 }
 
 impl Keys {
+    /// Keeps only the store at this location. If the fleet has none there, it gets one without a name, for the only key.
+    pub(super) fn limit_to(&mut self, location: &str) -> Result<(), Failure> {
+        let is_there = |store: &v1::BackupStore| {
+            store.spec.as_ref().is_some_and(|it| it.location.trim_end_matches('/') == location.trim_end_matches('/'))
+        };
+        (self.stores, self.hidden) = std::mem::take(&mut self.stores).into_iter().partition(is_there);
+        if self.stores.is_empty() {
+            let [key] = &self.keys[..] else { return Err(Failure::usage("--from needs the one recovery key of its store")) };
+            let spec = v1::BackupStoreSpec { location: location.to_owned(), recovery_key: key_text(key.public().0), ..Default::default() };
+            self.stores.push(v1::BackupStore { spec: Some(spec), ..Default::default() });
+        }
+        Ok(())
+    }
+
+    /// The store without a name, with the name, credentials and residency that a backup has recorded. It replaces no other store.
+    pub(super) fn undeclared_like(&self, saved: v1::BackupStore) -> Option<v1::BackupStore> {
+        let v1::BackupStoreSpec { location, recovery_key, .. } = self.stores.iter().find(|store| store.name.is_empty())?.spec.clone()?;
+        let mut names = std::iter::once(saved.name.clone()).chain((2..).map(|number: u32| format!("{}-{number}", saved.name)));
+        let name = names.find(|name| self.hidden.iter().all(|store| store.name != *name))?;
+        Some(v1::BackupStore {
+            name,
+            spec: Some(v1::BackupStoreSpec { location, recovery_key, ..saved.spec.unwrap_or_default() }),
+            revision: None,
+        })
+    }
+
+    pub(super) async fn read_stores(&mut self, client: &Client) -> Result<(), Failure> {
+        self.stores = client.stores(false).await?;
+        Ok(())
+    }
+
     /// The stores that these keys open, each with its name and its key.
     pub(super) fn stores(&self) -> impl Iterator<Item = (&str, &v1::BackupStoreSpec, &ClusterKey)> {
         self.stores.iter().filter_map(|store| {

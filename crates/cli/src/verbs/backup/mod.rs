@@ -1,11 +1,16 @@
 //! `backup` and `get backups`. Further modules: `keys` (the recovery key), `verify`, `erase`, `restoring` (what all
-//! restores share), `recovery` (restores that need the recovery key), `gone` (tenants that only a store has), `restore`, `clone`.
+//! restores share), `recovery` (restores that need the recovery key), `bucket` (lists a store), `found` (what a
+//! store has of a tenant), `hostnames`, `forecast` and `gone` (tenants that only a store has), `restore`, `clone`.
 
 pub(crate) mod keys;
 mod verify;
 pub(super) mod erase;
 mod restoring;
 pub(super) mod recovery;
+mod bucket;
+mod found;
+mod hostnames;
+mod forecast;
 mod gone;
 mod restore;
 mod clone;

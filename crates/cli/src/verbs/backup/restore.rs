@@ -3,7 +3,7 @@
 use clap::Args;
 use roadstead_api::v1;
 use roadstead_client::{Client, request_id, send};
-use roadstead_wire::backup::tenant_of_repository;
+use roadstead_wire::backup::{store_problem, tenant_of_repository};
 
 use super::gone::Gone;
 use super::keys::KeyFiles;
@@ -25,12 +25,13 @@ use crate::verbs::waiting::{WAIT_FLAGS, WaitFlags, Waiting};
   roadstead restore acme --at 2027-01-31T12:00:00Z --accept-loss
   roadstead restore acme --abort
   roadstead restore acme.DIGITS --recovery-key recovery.key   # a purged tenant
+  roadstead restore --from s3:HOST/BUCKET --recovery-key recovery.key   # all
 
 The backup is read before the tenant stops. The replaced data stays for a week, as a backup that --at restores by its
 exact time. `roadstead admin restore` restores the placement service instead.")]
 pub struct Restore {
     /// Tenant: NAME or tenant/NAME. With --recovery-key: the repositories of tenants that this fleet does not have.
-    #[arg(required = true, value_name = "TENANT", value_parser = tenant_or_repository)]
+    #[arg(required_unless_present = "from", value_name = "TENANT", value_parser = tenant_or_repository)]
     tenants: Vec<String>,
     /// Use the last backup that began at or before this time (RFC 3339), instead of the newest.
     #[arg(long, value_name = "TIME")]
@@ -46,6 +47,12 @@ pub struct Restore {
     to: Option<String>,
     #[command(flatten)]
     keys: KeyFiles,
+    /// Restore the tenants of the store at this location, apart from the deleted and erased ones. Declares the store if necessary.
+    #[arg(long, value_name = "LOCATION", requires = "recovery_key", value_parser = location)]
+    from: Option<String>,
+    /// Give the tenant of a repository another name.
+    #[arg(long = "as", value_name = "NAME", requires = "recovery_key", value_parser = tenant_name)]
+    new_name: Option<String>,
     /// End a restore that has not begun to write. The tenant goes on with its data.
     #[arg(long, conflicts_with_all = ["at", "accept_loss", "i_know", "to", "recovery_key"])]
     abort: bool,
@@ -75,7 +82,8 @@ impl Restore {
         let waiting = self.waiting.begin(&self.connection).or(must_wait.then_some(Waiting::WATCH)).filter(|_| !self.dry_run);
         let restored = match &self.tenants[..] {
             names if !self.keys.is_empty() => {
-                Gone { client: &client, keys: self.keys.open(&client).await?, at: self.at, report: self.report }
+                let (from, new_name) = (self.from.as_deref(), self.new_name.as_deref());
+                Gone { client: &client, keys: self.keys.open(&client).await?, at: self.at, from, new_name, report: self.report }
                     .restore(names, waiting)
                     .await?
             }
@@ -138,6 +146,17 @@ async fn check_target(client: &Client, name: &str, cluster: &str) -> Result<(), 
     let forecast = send!(client, "check the move", migration, move_tenant, request).ok().and_then(|answer| answer.forecast);
     let obstacle = forecast.into_iter().flat_map(|it| it.lacks).find(|why| why.starts_with(&format!("cluster {cluster}: ")));
     obstacle.map_or(Ok(()), |why| Err(Failure::failed(why).hint("nothing was changed: remove the cause, or restore without --to")))
+}
+
+/// The location of a bucket, or the absolute path of a folder.
+fn location(text: &str) -> Result<String, String> {
+    let is_bucket = text.split_once(':').is_some_and(|(kind, _)| !kind.contains('/'));
+    let whole = if is_bucket { text.to_owned() } else { std::path::absolute(text).map_err(|it| it.to_string())?.display().to_string() };
+    let kind = v1::BackupStoreSpec { location: whole.clone(), ..Default::default() };
+    match store_problem(&kind) {
+        Some(("location", problem)) => Err(problem.to_owned()),
+        _ => Ok(whole),
+    }
 }
 
 fn tenant_or_repository(text: &str) -> Result<String, String> {

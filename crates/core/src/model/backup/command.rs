@@ -74,6 +74,18 @@ pub enum Source {
         name: String,
         secrets: Vec<(Name, Vec<String>)>,
     },
+    /// Like `Repository`. Requires [`crate::model::FeatureLevel::RETURNING_TENANTS`].
+    RepositoryV2 {
+        store: Name,
+        name: String,
+        secrets: Vec<(Name, Vec<String>)>,
+        /// The value that `tenant.uid` had when the backup was made.
+        data_uid: Option<TenantId>,
+        /// The repositories that the tenant had inherited, the latest first.
+        inherited: Vec<String>,
+    },
+    /// Like `Tenant`, but `tenant.uid` keeps the original's value. Requires [`crate::model::FeatureLevel::RETURNING_TENANTS`].
+    TenantWithUid(Name),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,13 +1,19 @@
 //! The rules for [backups](crate::model::backup): `commands` (what is allowed), `status` (intents and troubles),
-//! `new_tenant` (clones, and tenants that return from a store), `failover` (whether a copy or a backup is better).
+//! `new_tenant` (clones, and tenants that return from a store), `inherited` (the earlier backups of such a tenant),
+//! `failover` (whether a copy or a backup is better), `coverage` (tenants without good backups).
 
 mod commands;
 mod status;
 mod new_tenant;
+mod inherited;
 mod failover;
+mod coverage;
 
 pub(crate) use commands::{check_backup, facts_for_writing, is_news, with_version_of};
+pub use coverage::{Counted, Gaps, gaps};
 pub(crate) use failover::{keeps_disks_in, replaces_copy};
+pub(crate) use inherited::continuation;
+pub use inherited::{continues_since, key_of};
 pub(crate) use new_tenant::check_new_tenant;
 pub use status::{age, intent, locked_out, oldest, trouble};
 pub(crate) use status::{key_holders, why_paused};

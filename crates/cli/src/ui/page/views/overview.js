@@ -1,7 +1,7 @@
 // The whole fleet on one page: what needs attention, how full it is, and what is under way.
 
 /** @import * as T from "../types.js" */
-import { admin, allClusters, migrations, placement, plans, rollouts, spill } from "../api.js";
+import { admin, allClusters, backups, migrations, placement, plans, rollouts, spill } from "../api.js";
 import { h } from "../dom.js";
 import { chosenHours, fillByResource, fillOf, fullAt, histories, peakChart, periodFilter } from "../fill.js";
 import { capitalised, count, label, NONE, number, percent, sum } from "../format.js";
@@ -25,12 +25,13 @@ const MAX_COUNTED = 200;
 /** @type {T.View} */
 export async function overviewView(route) {
   const running = readWork();
-  const [status, clusters, nextFull, work, shortages, ...troubles] = await Promise.all([
+  const [status, clusters, nextFull, work, shortages, gaps, ...troubles] = await Promise.all([
     admin.GetStatus({}),
     allClusters(),
     histories("", 1).then(soonestFull, () => undefined),
     running.then(underWay, problem),
     spendConcerns().catch(() => []),
+    backupConcerns().catch(() => []),
     tenantConcerns().catch(() => []),
     running.then(workConcerns, () => []),
   ]);
@@ -42,7 +43,8 @@ export async function overviewView(route) {
   const open = clusters.filter(({ status }) => status?.state === "CLUSTER_STATE_ACTIVE").length;
   const waiting = h("a", { href: address("tenants", "", { phase: "PENDING" }) }, `${number(status.pending)} waiting for room`);
   const urgent = troubles.flat();
-  const lists = h("div.columns", card("Needs attention", attention(status, clusters, [...urgent, ...shortages])), card("Under way", work));
+  const needs = card("Needs attention", attention(status, clusters, [...urgent, ...shortages], gaps));
+  const lists = h("div.columns", needs, card("Under way", work));
   return [
     head,
     urgent.length > 0 && lists,
@@ -116,6 +118,24 @@ async function spendConcerns() {
 }
 
 /**
+ * Tenants that the loss of their cluster would leave without usable data.
+ * @returns {Promise<Concern[]>}
+ */
+async function backupConcerns() {
+  const { withoutBackup, withLiveBackup } = await backups.ListBackupStores({});
+  /** @type {(counted: T.CountedTenants | undefined, what: string, risk: string) => Concern[]} */
+  const concern = (counted, what, risk) => {
+    const total = Number(counted?.count ?? 0);
+    const text = `${risk}, as for ${counted?.first.join(", ")}.`;
+    return total > 0 ? [{ tone: "warn", subject: `${count(total, "tenant")} ${what}`, text }] : [];
+  };
+  return [
+    ...concern(withoutBackup, "with volumes and no backup", "A lost cluster takes the data with it"),
+    ...concern(withLiveBackup, "with a Live newest backup", "Its databases may be unusable"),
+  ];
+}
+
+/**
  * Tenants in trouble, those that need an operator first.
  * @returns {Promise<Concern[]>}
  */
@@ -163,8 +183,9 @@ function workConcerns([, rolling, moving]) {
  * @param {T.GetStatusResponse} status
  * @param {T.Cluster[]} clusters
  * @param {Concern[]} first
+ * @param {Concern[]} last
  */
-function attention(status, clusters, first) {
+function attention(status, clusters, first, last) {
   const all = [...first];
   if (status.pending > 0) {
     const subject = h("a.name", { href: address("tenants", "", { phase: "PENDING" }) }, count(status.pending, "waiting tenant"));
@@ -178,6 +199,7 @@ function attention(status, clusters, first) {
     });
   }
   all.push(...clusters.flatMap((cluster) => concerns(cluster).map((concern) => ({ ...concern, subject: link("clusters", cluster.name) }))));
+  all.push(...last);
   if (all.length === 0) return empty("Nothing needs attention", "All agents report, and no tenant is in trouble or waits for room.");
   all.sort((a, b) => Number(b.tone === "bad") - Number(a.tone === "bad"));
   return shortList(all.map(({ tone, subject, text }) => h("li", h(`span.swatch.${tone}`), h("div", subject, h("p.quiet", prose(text))))));

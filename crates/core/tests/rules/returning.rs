@@ -1,0 +1,108 @@
+//! Tenants that return from a store or are cloned, and the counts of tenants without good backups.
+
+use super::plan_fleet::*;
+use crate::common::backups::*;
+use crate::common::*;
+use roadstead_core::model::backup::{BackupCommand, Consistency, NewTenant, News, Point, RestoreStage, Source};
+use roadstead_core::model::plan::{PlanControl, Purpose};
+use roadstead_core::model::{Ask, ClassVersion, Command, Incarnation, Revision, TenantId};
+use roadstead_core::rules::backup::gaps;
+use roadstead_core::rules::intent::of_tenant;
+
+const OLD_UID: TenantId = TenantId(77);
+
+/// Creates a tenant from a backup of another fleet, whose revisions are far ahead.
+fn from_store(fleet: &Fleet, tenant: &str, version: &str) -> Ask {
+    let (secrets, inherited) = (Vec::new(), vec!["gone.key".to_owned()]);
+    let source = Source::RepositoryV2 { store: name("vault"), name: "gone.5.key".to_owned(), secrets, data_uid: Some(OLD_UID), inherited };
+    let point =
+        Point { class: (name("shop"), version.to_owned()), ..point(Revision { incarnation: Incarnation(9), index: 9 }, fleet.time) };
+
+    ask(BackupCommand::Create(Box::new(NewTenant { source, spec: spec(tenant), point })))
+}
+
+/// The fleet has the store, and a version of the class with this text in its template.
+fn fleet_with_template(text: &str) -> Fleet {
+    let mut fleet = fleet_with(&[]);
+    add_tenant(&mut fleet, "other", "c3");
+    let saved = fleet.state.class("shop", "saved").unwrap();
+    let class = ClassVersion { version: "named".to_owned(), template: format!("{{\"a\":\"{text}\"}}"), ..ClassVersion::clone(saved) };
+    fleet.must(Ask::PutClass { class: Box::new(class) });
+    fleet
+}
+
+fn write(fleet: &mut Fleet, tenant: &str) {
+    act(fleet);
+    fleet.report_facts(tenant, &[("data", 2)], None);
+    assert_eq!(end_stage(fleet, tenant, None), RestoreStage::Done);
+}
+
+fn returned() -> Fleet {
+    let mut fleet = fleet_with_template("{{ tenant.uid }}");
+    fleet.must(from_store(&fleet, "back", "named"));
+    write(&mut fleet, "back");
+    fleet
+}
+
+#[test]
+fn a_returned_tenant_and_its_clone_name_their_data_by_the_first_uid() {
+    let mut fleet = returned();
+    let (source, point) = (Source::TenantWithUid(name("back")), record_of(&fleet, "back").newest.unwrap());
+    fleet.must(ask(BackupCommand::Create(Box::new(NewTenant { source, spec: spec("twin"), point }))));
+    act(&mut fleet);
+    assert_eq!(record_of(&fleet, "twin").inherited().count(), 2, "the clone reads an inherited backup");
+    write(&mut fleet, "twin");
+    for tenant in ["back", "twin"].map(|it| fleet.tenant(it)) {
+        let intent = of_tenant(&fleet.state, &tenant, tenant.phase.binding().unwrap().cluster).unwrap();
+        assert_eq!((intent.data_uid(), intent.id), (OLD_UID, tenant.id));
+    }
+    assert!(fleet.tenant("twin").id > OLD_UID, "no later tenant gets that UID");
+    let twin = record_of(&fleet, "twin");
+    assert_eq!((twin.repository, twin.newest, twin.extras.earlier), (None, None, Vec::new()));
+}
+
+#[test]
+fn a_returned_tenant_writes_to_a_repository_of_its_own_whose_backups_outrank_the_inherited_ones() {
+    let mut fleet = returned();
+    let record = record_of(&fleet, "back");
+    assert_eq!(Vec::from_iter(record.inherited()), ["gone.5.key", "gone.key"]);
+    let own = record.repository.unwrap().name;
+    assert!(own.starts_with("back.") && own.ends_with(".key"), "{own}");
+    let made = point(fleet.state.revision(), fleet.time);
+    fleet.must(news(&fleet, "back", News::Made(own, made.clone())));
+    assert_eq!(record_of(&fleet, "back").newest, Some(made));
+}
+
+#[test]
+fn a_failover_before_the_first_new_backup_restores_the_inherited_one() {
+    let mut fleet = returned();
+    let lost = home_of(&fleet, "back");
+    fleet.command(Command::MarkSilent { cluster: id_of(&fleet, lost.as_str()) });
+    fleet.must(store(made(&fleet, Purpose::Failover { cluster: name(lost.as_str()) })));
+    fleet.must(control("p", PlanControl::Restore { accepts_loss: false }));
+    act(&mut fleet);
+    let restore = restore_of(&fleet, "back");
+    assert!(restore.stage == RestoreStage::Write && record_of(&fleet, "back").inherits(&restore.point), "{restore:?}");
+}
+
+#[test]
+fn a_tenant_whose_objects_have_its_name_returns_only_under_that_name() {
+    let mut fleet = fleet_with_template("tenant--name");
+    fleet.refused(from_store(&fleet, "back", "named"));
+    fleet.must(from_store(&fleet, "gone", "named"));
+}
+
+#[test]
+fn tenants_without_a_backup_or_with_a_live_one_are_counted() {
+    let mut fleet = fleet_with(&[("bare", "c0")]);
+    let counted = |fleet: &Fleet| {
+        let gaps = gaps(&fleet.state);
+        (gaps.without_backup.first, gaps.with_live_backup.count)
+    };
+    add_tenant(&mut fleet, "a", "c0");
+    assert_eq!(counted(&fleet), (vec![name("bare")], 1));
+    let snapshot = Point { consistency: Consistency::Snapshot, ..point(fleet.state.revision(), fleet.time) };
+    fleet.must(news(&fleet, "a", News::Made("a".to_owned(), snapshot)));
+    fleet.must(Ask::ReleaseTenant { name: name("bare"), purge: false, expected: None });
+    assert_eq!(counted(&fleet), (Vec::new(), 0));
+}

@@ -1,0 +1,117 @@
+//! What a caller should know before it creates tenants from backups.
+
+use std::collections::BTreeMap;
+
+use roadstead_api::v1;
+use roadstead_class::Class;
+use roadstead_core::model::backup::{BackupCommand, NewTenant, Source};
+use roadstead_core::model::{Ask, FeatureLevel, Principal};
+use roadstead_core::state::State;
+use roadstead_wire::backup::{store, tenant_of_repository};
+use roadstead_wire::check::Check;
+use roadstead_wire::class::class;
+use roadstead_wire::clone::new_tenant;
+use roadstead_wire::errors::ApiError;
+use roadstead_wire::tenant::wire_in;
+use roadstead_wire::values::refused;
+
+use super::dry_run::StateCopy;
+
+/// How many tenants a trial creates before it lets the leader place them. Otherwise they would reach the limit for pending tenants.
+const PLACED_TOGETHER: usize = 32;
+
+/// Lets a clone keep its original's `tenant.uid` if that is safe. Returns the warnings for the caller.
+pub(super) fn prepare(state: &State, request: &v1::CloneTenantRequest, new: &mut NewTenant) -> Vec<String> {
+    let class = state.class(new.spec.class.as_str(), &new.spec.version);
+    let uses = |name: &str| class.is_some_and(|class| class.template.contains(name));
+    let reaches_outside = uses("tenant.uid") && class.and_then(|it| Class::parse(it).ok()).is_none_or(|it| it.names_outside_by_uid());
+    if let Source::Tenant(original) = &new.source
+        && !reaches_outside
+        && state.level() >= FeatureLevel::RETURNING_TENANTS
+    {
+        new.source = Source::TenantWithUid(original.clone());
+    }
+    let is_clone = !request.original.is_empty();
+    let is_renamed = is_clone || tenant_of_repository(&request.repository) != Some(request.tenant.as_str());
+    let keeps_uid = matches!(new.source, Source::TenantWithUid(_) | Source::RepositoryV2 { data_uid: Some(_), .. });
+    let all = [
+        (
+            is_clone && request.allow_egress.is_none() && !new.spec.deny_egress,
+            "the clone has the original's secrets, and can reach the original's outside services: set `allow_egress` to choose",
+        ),
+        (is_renamed && uses("tenant.name"), "its class uses `tenant.name`, which changes: data that is named by it is not found"),
+        (!keeps_uid && uses("tenant.uid"), "its class uses `tenant.uid`, which changes: data that is named by it is not found"),
+        (
+            keeps_uid && reaches_outside,
+            "it takes over the outside resources that its class names by `tenant.uid`, even if the original still runs",
+        ),
+    ];
+    all.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| text.to_owned()).collect()
+}
+
+/// Declares the stores and classes on a copy of the state, creates the tenants, and lets the leader place them.
+pub(super) fn try_recovery(
+    state: &State,
+    principal: &Principal,
+    request: &v1::TryRecoveryRequest,
+) -> Result<Vec<v1::RecoveryObstacle>, ApiError> {
+    let mut copy = StateCopy::new(state);
+    let submit = |copy: &mut StateCopy, ask: Ask| copy.submit(principal, ask).map(drop).map_err(|rejection| refused(state, &rejection));
+    for wire in &request.stores {
+        let spec = Check::all(|check| store(check, Some(wire)))?;
+        submit(&mut copy, Ask::Backup(Box::new(BackupCommand::PutStore { spec, expected: None })))?;
+    }
+    let mut refused_classes = BTreeMap::new();
+    for wire in &request.classes {
+        let put =
+            Check::all(|check| class(check, Some(wire))).and_then(|class| submit(&mut copy, Ask::PutClass { class: Box::new(class) }));
+        refused_classes
+            .extend(put.err().map(|error| ((&wire.name, &wire.version), format!("the class of its backup: {}", error.message()))));
+    }
+    let mut refusals = Vec::new();
+    for tenants in request.tenants.chunks(PLACED_TOGETHER) {
+        for wire in tenants {
+            let of_class = wire.backup.as_ref().and_then(|backup| refused_classes.get(&(&backup.class, &backup.version))).cloned();
+            refusals.push(of_class.or_else(|| {
+                let new = Check::all(|check| new_tenant(check, wire, state.level()));
+                let created = new.and_then(|new| submit(&mut copy, Ask::Backup(Box::new(BackupCommand::Create(Box::new(new))))));
+                created.err().map(|error| error.message().to_owned())
+            }));
+        }
+        copy.settle();
+    }
+    let obstacle = |(wire, refusal): (&v1::CloneTenantRequest, Option<String>)| {
+        let waits =
+            || Some(wire_in(&copy.state, &copy.state.tenant(&wire.tenant).filter(|it| it.phase.binding().is_none())?).status?.reason);
+        Some(v1::RecoveryObstacle { tenant: wire.tenant.clone(), refused: refusal.is_some(), why: refusal.or_else(waits)? })
+    };
+    Ok(request.tenants.iter().zip(refusals).filter_map(obstacle).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_clone_that_gets_egress_without_a_choice_causes_a_warning() {
+        let outcome = |allow_egress, deny_egress| {
+            let (class, version) = ("shop".to_owned(), "1".to_owned());
+            let spec = v1::TenantSpec {
+                owner: "acme".to_owned(),
+                class: class.clone(),
+                version: version.clone(),
+                deny_egress,
+                ..Default::default()
+            };
+            let (consistency, cause) = (v1::BackupConsistency::Live.into(), v1::BackupCause::Scheduled.into());
+            let backup = Some(v1::Backup { class, version, consistency, cause, ..Default::default() });
+            let (tenant, original) = ("twin".to_owned(), "acme".to_owned());
+            let request = v1::CloneTenantRequest { tenant, original, spec: Some(spec), backup, allow_egress, ..Default::default() };
+            let state = State::default();
+            let mut new = Check::all(|check| new_tenant(check, &request, state.level())).unwrap();
+            (prepare(&state, &request, &mut new).len(), new.spec.deny_egress)
+        };
+        assert_eq!([outcome(None, false), outcome(None, true)], [(1, false), (0, true)]);
+        assert_eq!([outcome(Some(true), true), outcome(Some(false), false)], [(0, false), (0, true)]);
+    }
+}
