@@ -68,8 +68,15 @@ impl PlantedFault {
                 (profile.clients, profile.move_percent, profile.max_action_us) = (6, 0, 1_000_000);
                 none
             }
-            Self::InCore(Fault::AcceptOldReadiness | Fault::IgnoreFailedTenants | Fault::ApplyUndoesRollout) => {
+            Self::InCore(
+                Fault::AcceptOldReadiness | Fault::IgnoreFailedTenants | Fault::ApplyUndoesRollout | Fault::ForgetGrowthInDryRun,
+            ) => {
                 Focus::Rollouts.adjust(profile);
+                none
+            }
+            Self::InCore(Fault::ReleaseSleepersEarly) => {
+                Focus::Everything.adjust(profile);
+                profile.sleeps = true;
                 none
             }
             Self::SkipSave

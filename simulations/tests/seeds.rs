@@ -333,6 +333,16 @@ fn a_rollout_that_goes_on_without_evidence_is_found() {
 }
 
 #[test]
+fn a_version_that_reaches_sleepers_too_early_is_found() {
+    assert_found_by(PlantedFault::InCore(Fault::ReleaseSleepersEarly), "got its version untried");
+}
+
+#[test]
+fn a_dry_run_that_disagrees_with_its_rollout_is_found() {
+    assert_found_by(PlantedFault::InCore(Fault::ForgetGrowthInDryRun), promises::SUMMARIES);
+}
+
+#[test]
 fn a_rebalancer_that_goes_on_after_it_was_turned_off_is_found() {
     assert_found_by(PlantedFault::InCore(Fault::KeepRebalancing), promises::ORDERS);
 }

@@ -19,6 +19,10 @@ pub enum Fault {
     AcceptOldStopped,
     /// A roll-out accepts a report about a tenant's old version as proof that the tenant is ready.
     AcceptOldReadiness,
+    /// Sleepers get a version untried, before the last cohort has passed.
+    ReleaseSleepersEarly,
+    /// The dry run of a roll-out forgets the room that earlier members take with their new version.
+    ForgetGrowthInDryRun,
     /// A roll-out does not stop when too many tenants fail.
     IgnoreFailedTenants,
     /// An update with a version that a roll-out has replaced is accepted.

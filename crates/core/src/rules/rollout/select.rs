@@ -16,6 +16,7 @@ use crate::model::{
 use crate::rules::migration::update_wait;
 use crate::rules::spare::without_spares;
 use crate::rules::{check_update, find_class, resolve};
+use crate::sabotage::{self, Fault};
 use crate::state::State;
 
 /// The maximum number of members of a roll-out. They are written to the log in one entry of about 2 MB.
@@ -228,8 +229,10 @@ impl<'a, F: FnMut(&TenantSpec) -> Option<String>> Selection<'a, F> {
             return Err(Skip::Values(one_line(&why, MAX_WHY_BYTES)));
         }
         let after = Tenant { spec, ..tenant.clone() };
-        self.ledger.recount(Some(tenant), Some(&after));
-        self.state.recount_share(&mut self.ledger, tenant, &after);
+        if !sabotage::has(Fault::ForgetGrowthInDryRun) {
+            self.ledger.recount(Some(tenant), Some(&after));
+            self.state.recount_share(&mut self.ledger, tenant, &after);
+        }
         Ok(())
     }
 }

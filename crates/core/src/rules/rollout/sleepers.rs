@@ -11,6 +11,7 @@
 use crate::model::rollout::{MemberStatus, Rollout, RolloutState, RolloutStep};
 use crate::model::sleep::Order;
 use crate::model::{FeatureLevel, Millis, Tenant, TenantId};
+use crate::sabotage::{self, Fault};
 use crate::state::State;
 
 /// The first of several cohorts wakes sleepers until it has tried this many tenants. More could use up the room that a pool reserves for
@@ -19,7 +20,7 @@ const CANARIES: usize = 20;
 
 /// Whether sleepers get their version now. An undo proves nothing, so it holds no sleeper back.
 pub(super) fn has_released_sleepers(state: &State, rollout: &Rollout) -> bool {
-    rollout.is_undo || state.records.released_sleepers.get(&rollout.class).is_some()
+    rollout.is_undo || state.records.released_sleepers.get(&rollout.class).is_some() || sabotage::has(Fault::ReleaseSleepersEarly)
 }
 
 /// Whether a waiting member is held back because it sleeps. A member that has woken during the present cohort waits for the next cohort: in a
