@@ -112,3 +112,25 @@ fn the_density_load_needs_no_documents_and_less_room_than_without_sleep() {
         assert_eq!(run(wrong).status.code(), Some(2), "{wrong:?}");
     }
 }
+
+#[test]
+fn tenants_that_may_sleep_count_with_the_share_of_their_pool() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let document = |kind, spec| format!("---\napiVersion: roadstead.dev/v1\nkind: {kind}\nmetadata: {{name: own}}\nspec: {{{spec}}}\n");
+    let fleet = [
+        document("Pool", "kind: home, sleepShare: 20"),
+        document("Cluster", "pool: own, provider: own, region: eu, capacity: {allocatable: {cpu: 2, memory: 9Gi, pods: 9}}"),
+        document(
+            "Class",
+            "version: '1', retain: 0s, sleep: {after: 15m}, requests: {cpu: 1, memory: 1Gi, pods: 1, largestPod: {cpu: 1, memory: 1Gi}}",
+        ),
+    ];
+    let rows: Vec<String> = (1..=4).map(|hour| format!("t{hour},2031-03-14T0{hour}:00:00Z\n")).collect();
+    std::fs::write(folder.path().join("fleet.yaml"), fleet.concat()).expect("written");
+    std::fs::write(folder.path().join("trace.csv"), format!("name,created\n{}", rows.concat())).expect("written");
+    let mut command = Command::new(env!("CARGO_BIN_EXE_roadstead"));
+    let output =
+        command.current_dir(&folder).args(["simulate", "-f=fleet.yaml", "--trace=trace.csv"]).output().expect("the program starts");
+    let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    assert!(output.status.success() && said.contains("has `sleep`") && !said.contains("without a place"), "{said}");
+}

@@ -113,10 +113,16 @@ async fn outdated_documents_are_refused_until_they_are_written() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rollout_warns_of_the_volumes_that_it_detaches() {
+async fn a_rollout_warns_of_the_volumes_that_it_detaches_and_of_a_missing_soak_time() {
     let service = Service::start_with(0, |_| {}).await;
     let with_volume = format!("{}  volumes: [{{name: data, size: 1Mi}}]\n", class("1", "true"));
     service.with_input("apply", &[with_volume, class("2", "true"), tenant("shop", "job@1")].join("---\n")).await.exits(0);
-    service.run(&["rollout", "job@2", "--dry-run"]).await.exits(0).says("warning: job@2 detaches volume `data`");
+    service
+        .run(&["rollout", "job@2", "--dry-run"])
+        .await
+        .exits(0)
+        .says("warning: job@2 detaches volume `data`")
+        .says("without a soak time");
+    assert!(!service.run(&["rollout", "job@2", "--dry-run", "--soak", "0s"]).await.err.contains("without a soak time"));
     service.stop().await;
 }
