@@ -326,6 +326,116 @@ spec:
         name: roadstead-agent
         namespace: roadstead-system
 ---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  annotations:
+    roadstead.dev/why: keeps scalers and operators from starting a stopped tenant
+  labels:
+    app.kubernetes.io/name: roadstead-agent
+    app.kubernetes.io/part-of: roadstead
+  name: roadstead-stopped-pods
+spec:
+  failurePolicy: Fail
+  matchConditions:
+  - expression: >-
+      request.userInfo.username !=
+      'system:serviceaccount:roadstead-system:roadstead-agent'
+    name: not-the-agent
+  matchConstraints:
+    namespaceSelector:
+      matchExpressions:
+      - key: roadstead.dev/tenant
+        operator: Exists
+      - key: roadstead.dev/stopped
+        operator: Exists
+    resourceRules:
+    - apiGroups:
+      - ""
+      apiVersions:
+      - v1
+      operations:
+      - CREATE
+      resources:
+      - pods
+  validations:
+  - expression: >-
+      (has(object.metadata.labels) &&
+      ["roadstead.dev/moves","roadstead.dev/by-hand"].exists(name, name in object.metadata.labels) &&
+      !has(object.metadata.ownerReferences)) || (has(object.metadata.labels) &&
+      ["roadstead.dev/gate","roadstead.dev/forwarder","acme.cert-manager.io/http01-solver"].exists(name, name in
+      object.metadata.labels) && (!has(object.spec.volumes) || !object.spec.volumes.exists(v,
+      has(v.persistentVolumeClaim) || has(v.hostPath))))
+    message: "This copy of the tenant is stopped: its namespace has the label roadstead.dev/stopped. To work on its volumes, create a pod with the label roadstead.dev/by-hand."
+    reason: Forbidden
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  labels:
+    app.kubernetes.io/name: roadstead-agent
+    app.kubernetes.io/part-of: roadstead
+  name: roadstead-stopped-pods
+spec:
+  policyName: roadstead-stopped-pods
+  validationActions:
+  - Deny
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  annotations:
+    roadstead.dev/why: >-
+      keeps the deletion of a stopped copy from deleting something outside of the
+      cluster
+  labels:
+    app.kubernetes.io/name: roadstead-agent
+    app.kubernetes.io/part-of: roadstead
+  name: roadstead-stopped-deletion
+spec:
+  failurePolicy: Fail
+  matchConditions:
+  - expression: >-
+      request.userInfo.username !=
+      'system:serviceaccount:roadstead-system:roadstead-agent'
+    name: not-the-agent
+  matchConstraints:
+    namespaceSelector:
+      matchExpressions:
+      - key: roadstead.dev/tenant
+        operator: Exists
+      - key: roadstead.dev/stopped
+        operator: Exists
+    resourceRules:
+    - apiGroups:
+      - ""
+      apiVersions:
+      - v1
+      operations:
+      - DELETE
+      resources:
+      - namespaces
+  validations:
+  - expression: "!has(oldObject.metadata.annotations) || !('roadstead.dev/outside' in oldObject.metadata.annotations)"
+    message: >-
+      The namespace's annotation roadstead.dev/outside names a custom resource whose
+      finalizer might delete something that the tenant still uses, such as a cloud's
+      database. Make the controllers of all such resources keep what they stand for, then
+      remove the annotation.
+    reason: Forbidden
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  labels:
+    app.kubernetes.io/name: roadstead-agent
+    app.kubernetes.io/part-of: roadstead
+  name: roadstead-stopped-deletion
+spec:
+  policyName: roadstead-stopped-deletion
+  validationActions:
+  - Deny
+---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
