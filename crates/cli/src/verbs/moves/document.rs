@@ -445,6 +445,16 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_soak_time_shows_the_measured_stop_and_a_loss_of_the_old_volumes() {
+        let seconds = |seconds| Some(roadstead_wire::values::wire_duration(roadstead_core::model::Millis::from_secs(seconds)));
+        let soaking = v1::Migration { stage: v1::MigrationStage::Soak.into(), predicted_stop: seconds(50), ..Default::default() };
+        assert!(soaking.cells(false).contains(&"50s".to_owned()));
+        let measured = v1::Migration { measured_stop: seconds(25), old_volume_lost: true, ..soaking };
+        assert!(measured.cells(false).contains(&"25s".to_owned()));
+        assert!(sentence(&measured).ends_with("has lost its old volumes"));
+    }
+
+    #[test]
     fn only_a_running_tenant_is_said_to_run() {
         use v1::MigrationStage::{Activate, Cleanup, PreCopy, Quiesce, Soak};
         for stage in [PreCopy, Quiesce, Activate, Soak, Cleanup] {
