@@ -3,6 +3,9 @@
 mod common;
 
 mod golden;
+mod golden_conflicts;
+mod golden_levels;
 mod golden_rejections;
+mod golden_texts;
 mod random;
 mod rules;

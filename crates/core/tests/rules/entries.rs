@@ -3,7 +3,7 @@
 use super::plan_fleet::*;
 use crate::common::*;
 use roadstead_core::decide::forecast_drain;
-use roadstead_core::model::migration::{MoveOptions, Stage};
+use roadstead_core::model::migration::{Control, MoveOptions, MoverSupport, Stage};
 use roadstead_core::model::plan::Purpose;
 use roadstead_core::model::{Ask, ObservedPhase, Served, TenantSpec};
 
@@ -56,4 +56,23 @@ fn a_cluster_whose_agent_reports_nothing_about_its_entry_stays_a_target() {
     fleet.must(report_entry("c2", "c2.example"));
     fleet.must(move_to(None));
     assert_eq!(super::moving_fleet::moving(&fleet).target.cluster, id_of(&fleet, "c2"));
+}
+
+#[test]
+fn a_new_relay_changes_the_intents_that_link_to_it() {
+    let mut fleet = Fleet::at_newest_level();
+    fleet.add_cluster(cluster("c2", 10), 1000);
+    fleet.support_moves();
+    fleet.must(Ask::AdoptTenant { spec: Box::new(spec("a")), cluster: name("c0"), shard: None });
+    for target in ["c1", "c2"] {
+        fleet.must(Ask::MoveTenant { name: name("a"), to: Some(name(target)), options: MoveOptions::default() });
+        carry(&mut fleet, "a", Stage::Soak);
+    }
+    fleet.must(Ask::ControlMigration { name: name("a"), control: Control::EndSoak });
+    carry(&mut fleet, "a", Stage::RollBack);
+    // The first cluster has only an old copy, whose gate links to the tenant's cluster.
+    let generation = |fleet: &Fleet| fleet.state.generation(fleet.state.cluster("c0").expect("declared").id);
+    let before = generation(&fleet);
+    fleet.must(copy_report("c2", Some(MoverSupport { relay: "relay:7000".to_owned(), ..MoverSupport::default() }), Vec::new()));
+    assert!(generation(&fleet) > before);
 }
