@@ -7,6 +7,7 @@
 mod capacity;
 mod owners;
 mod drains;
+mod kept;
 mod old_copies;
 mod plans;
 mod rollouts;
@@ -188,6 +189,9 @@ fn write_log(level: FeatureLevel) -> Vec<(u64, Batch)> {
     }
     if level >= FeatureLevel::RECOVERY {
         verify_clone_and_erase(&mut fleet);
+    }
+    if level >= FeatureLevel::KEPT_BACKUPS {
+        kept::keep_and_return(&mut fleet);
     }
     fleet.command(Command::Incarnate { incarnation: Incarnation(1) });
     if level >= FeatureLevel(11) {
