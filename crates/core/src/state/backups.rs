@@ -1,16 +1,8 @@
 //! Queries about backups.
 
-use serde::{Deserialize, Serialize};
-
 use super::State;
-use crate::model::backup::{BackupPolicy, Backups, Hold, Kept, LostPlace, Origin, Point, Restore, Store};
+use crate::model::backup::{BackupPolicy, Backups, DataUid, Hold, Kept, LostPlace, Origin, Point, Restore, Store};
 use crate::model::{Cluster, Epoch, EventKind, Name, TenantId, TenantSpec};
-
-/// The UID of the tenant that began the data which another tenant has now.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum DataUid {
-    V1(TenantId),
-}
 
 impl State {
     /// The value of `tenant.uid` in a tenant's class, if the tenant has the data of another tenant.

@@ -3,13 +3,12 @@
 //! To add a map, add one line to `records!`. The macro also adds the map to the state's digest, to snapshots and to the checks.
 //! `of` lists the parents with which a record is removed. Records without a parent are removed by the command that ends their purpose.
 
-use super::backups::DataUid;
 use super::digest::{self, Tag};
 use super::digest_map::Digested;
 use super::record_map::{AnyMap, Record, RecordMap};
 use crate::codec::{self, CodecError};
 use crate::model::approval::RemovalApproval;
-use crate::model::backup::{Backups, Kept, LostPlace, Store};
+use crate::model::backup::{Backups, DataUid, Kept, LostPlace, Store};
 use crate::model::capacity::{
     Account, BilledCurrency, Cloud, DemandHour, FillHistory, Forecast, Hour, Order, OrderNumber, RoomAtHome, Segment,
 };

@@ -1,9 +1,16 @@
-//! The records of [`FeatureLevel::RECOVERY`](crate::model::FeatureLevel::RECOVERY).
+//! The records of verifications, erasures, clones and failovers. Requires [`FeatureLevel::RECOVERY`](crate::model::FeatureLevel::RECOVERY).
 
 use serde::{Deserialize, Serialize};
 
 use super::Point;
 use crate::model::{Epoch, Name, Revision, TenantId, Timestamp};
+
+/// The UID of the tenant that began the data which another tenant has now. Requires
+/// [`FeatureLevel::RETURNING_TENANTS`](crate::model::FeatureLevel::RETURNING_TENANTS).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum DataUid {
+    V1(TenantId),
+}
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Extras {

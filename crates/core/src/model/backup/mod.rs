@@ -17,3 +17,5 @@ pub use kept::{Hold, Kept};
 pub use point::{Cause, Consistency, Point};
 pub use record::{Backups, News, Repository, Restore, RestoreStage};
 pub use settings::{BackupPolicy, Keep, Store, StoreSpec};
+
+pub(crate) use extras::DataUid;
