@@ -239,7 +239,7 @@ pub fn transport_error(status: &Status) -> ApiError {
 
 /// Rewords the problem of a rejection for display. The original text is part of the replicated state, so it cannot be changed.
 fn reworded(problem: &str) -> String {
-    match problem.strip_suffix(" of this cluster: is it a copy?").and_then(|uids| uids.split_once(" is not the known ")) {
+    match roadstead_core::model::other_uid(problem) {
         Some((uid, known)) => {
             format!("the reported UID {uid} differs from the recorded UID {known}; if this cluster is a copy, join it under another name")
         }

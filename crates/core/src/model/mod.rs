@@ -89,7 +89,8 @@ pub use report::{DetailsReport, EntryReport, GrowthReport, Observation, Report};
 pub use request::{Ask, Request, Retry, RolloutAsk};
 pub use resources::{Bytes, MAX_QUANTITY, Millicores, PodSize, RESOURCE_COUNT, Requests, Resource, Resources};
 pub use sentences::{
-    ORPHAN_IN_TARGET, RISKY_STOP, RestoreFailure, STILL_FORWARDS, StayCause, TroubleCause, UNFINISHED_COPY, waits_for_turn,
+    ORPHAN_IN_TARGET, RISKY_STOP, RestoreFailure, STILL_FORWARDS, StayCause, TroubleCause, UNFINISHED_COPY, other_uid, taken_hostname,
+    waits_for_turn,
 };
 pub use spec_change::SpecChange;
 pub use tenant::{MAX_REASON_BYTES, Phase, Tenant, place_in, places};
@@ -102,8 +103,8 @@ pub(crate) use outcome::{check_bytes, expect, in_use, invalid, not_found};
 pub(crate) use resources::amount;
 pub(crate) use restore::{AwaitedOrders, ClaimedVolumes, DataClaim, Sighting};
 pub(crate) use sentences::{
-    BEING_STOPPED, ITS_TURN, NOT_READY_WITHIN, PRESENT_DATA, RUNS_ELSEWHERE, announces_copy, copy_sentence, forwarded_error,
-    undone_change_sentence,
+    BEING_STOPPED, ITS_TURN, NOT_READY_WITHIN, PRESENT_DATA, RUNS_ELSEWHERE, TAKEN, announces_copy, copy_sentence, forwarded_error,
+    other_uid_sentence, undone_change_sentence,
 };
 pub(crate) use tenant::{Extras, places_in_phase, with_old_copies};
 pub(crate) use tenant_spec::GrownDeadline;

@@ -39,6 +39,10 @@ const STARTS_WITH_COPY: &str = "its latest writes are only there; if their loss 
 /// What a planned move waits for if nothing else is in its way.
 pub(crate) const ITS_TURN: &str = "it waits for its turn";
 
+/// Ends the rejection of a hostname. It names neither the other tenant nor its owner, because the caller may have no access to them.
+pub(crate) const TAKEN: &str =
+    "belongs to another owner; use another hostname, or ask an operator to remove it from the tenant that has it";
+
 /// A mover writes this before an error that the other mover has sent.
 const FORWARDED: &str = "the other side failed: ";
 /// With this before [`FORWARDED`], the error is the mover's own.
@@ -173,4 +177,21 @@ pub fn waits_for_turn(why: &str) -> bool {
 pub(crate) fn forwarded_error(why: &str, owns_connection: bool) -> Option<String> {
     let (context, error) = why.split_once(FORWARDED)?;
     (!(owns_connection && context.ends_with(CONNECTION_TO))).then(|| format!("{context}{error}"))
+}
+
+/// The hostname that a message refuses because another owner has it.
+#[must_use]
+pub fn taken_hostname(message: &str) -> Option<&str> {
+    message.strip_suffix(TAKEN)?.split('"').nth(1)
+}
+
+/// The problem of a report from a cluster with another UID than the recorded one.
+pub(crate) fn other_uid_sentence(uid: &str, known: &str) -> String {
+    format!("{uid:?} is not the known {known:?} of this cluster: is it a copy?")
+}
+
+/// The reported and the recorded UID, each in quotes, if a rejection has this problem.
+#[must_use]
+pub fn other_uid(problem: &str) -> Option<(&str, &str)> {
+    problem.strip_suffix(" of this cluster: is it a copy?")?.split_once(" is not the known ")
 }

@@ -129,5 +129,5 @@ fn check_uid(cluster: &Cluster, uid: &str) -> Result<(), Rejection> {
         return Ok(());
     }
     let known = &cluster.spec.uid;
-    Err(invalid("uid", format!("{uid:?} is not the known {known:?} of this cluster: is it a copy?")))
+    Err(invalid("uid", crate::model::other_uid_sentence(uid, known)))
 }

@@ -4,11 +4,8 @@
 //! Hostnames are compared as texts, because the API accepts only lower case without a trailing dot. A wildcard does not reserve the names
 //! that it matches: entries and DNS prefer the exact name.
 
-use crate::model::{Rejection, Tenant, TenantSpec};
+use crate::model::{Rejection, TAKEN, Tenant, TenantSpec};
 use crate::state::State;
-
-/// The end of the rejection's text. The text names neither the other tenant nor its owner, because the caller may have no access to them.
-pub const TAKEN: &str = "belongs to another owner; use another hostname, or ask an operator to remove it from the tenant that has it";
 
 /// Whether a hostname stands for all names in a domain, as in `*.shops.example`.
 #[must_use]

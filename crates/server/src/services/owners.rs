@@ -3,8 +3,9 @@
 
 use std::sync::Arc;
 
+use roadstead_core::model::taken_hostname;
 use roadstead_core::model::{AffinityTarget, AffinityTerm, FeatureLevel, TenantSpec};
-use roadstead_core::rules::hostnames::{TAKEN, is_wildcard};
+use roadstead_core::rules::hostnames::is_wildcard;
 use roadstead_core::state::State;
 use roadstead_wire::errors::ApiError;
 
@@ -54,10 +55,10 @@ fn confine_terms(state: &State, access: &Access, spec: &mut TenantSpec, stored: 
 /// If a hostname was refused because another owner has it, names that owner's tenant to callers that have access to all tenants.
 pub(super) async fn name_holder<T>(context: &Context, access: &Access, answer: Result<T, ApiError>) -> Result<T, ApiError> {
     let error = match answer {
-        Err(error) if access.only_owners().is_none() && error.message().ends_with(TAKEN) => error,
+        Err(error) if access.only_owners().is_none() && taken_hostname(error.message()).is_some() => error,
         answer => return answer,
     };
-    let (hostname, state) = (error.message().split('"').nth(1), context.state(false).await.ok());
+    let (hostname, state) = (taken_hostname(error.message()), context.state(false).await.ok());
     let Some(holder) = hostname.zip(state).and_then(|(hostname, state)| state.tenant_with_hostname(hostname, None)) else {
         return Err(error);
     };

@@ -1,7 +1,7 @@
 //! Checks the commands about backups.
 
 use super::check_new_tenant;
-use super::status::{ERASED, LOCKED, is_locked, locked_out, why_paused};
+use super::status::{LOCKED, is_locked, locked_out, why_not_requested, why_paused};
 use crate::model::backup::{BackupCommand, News, Point, RestoreStage, StoreSpec};
 use crate::model::{
     ClusterId, Epoch, FeatureLevel, Kind, Name, Phase, Rejection, Revision, Tenant, TenantFacts, TenantId, TenantSpec, TroubleCause,
@@ -32,7 +32,7 @@ pub(crate) fn check_backup(state: &State, command: &BackupCommand) -> Result<(),
         }
         BackupCommand::Request(name) => {
             let tenant = find_tenant(state, name)?;
-            refuse(name, why_paused(state, &tenant).filter(|why| *why != ERASED).or(is_locked(state, &tenant).then_some(LOCKED)))
+            refuse(name, why_not_requested(state, &tenant).or(is_locked(state, &tenant).then_some(LOCKED)))
         }
         BackupCommand::Verify(name) => {
             let tenant = find_tenant(state, name)?;

@@ -15,8 +15,7 @@ const WARN_OF_CLIENT: Millis = Millis::from_secs(3 * 24 * 3600);
 /// The backup of a tenant that has fallen asleep may begin this long before the placement service records the sleep.
 const SLEEP_RECORDED_WITHIN: Millis = Millis::from_secs(60);
 pub(super) const LOCKED: &str = "its cluster lacks the password of its backups: run `roadstead backup unlock`";
-pub(super) const ERASED: &str =
-    "its backups are being erased: finish with `delete --purge --erase`, or begin new ones with `roadstead backup`";
+const ERASED: &str = "its backups are being erased: finish with `delete --purge --erase`, or begin new ones with `roadstead backup`";
 
 /// `None` also while a restore of the service makes the tenant's place uncertain.
 #[must_use]
@@ -51,11 +50,16 @@ fn last_of_sleep<'a>(state: &'a State, tenant: &Tenant, kind: &EventKind) -> Opt
 
 /// Why no backup of a tenant is made at present.
 pub(crate) fn why_paused(state: &State, tenant: &Tenant) -> Option<&'static str> {
+    let is_erased = state.backups_of(tenant.id).is_some_and(|it| it.extras.erasure.is_some());
+    why_not_requested(state, tenant).or(is_erased.then_some(ERASED))
+}
+
+/// Why a backup cannot be requested. An erasure is no reason, because a request ends its pause.
+pub(super) fn why_not_requested(state: &State, tenant: &Tenant) -> Option<&'static str> {
     if state.backup_policy(&tenant.spec).is_none() {
         return Some("neither it nor its class has `backup`");
     }
-    let is_erased = state.backups_of(tenant.id).is_some_and(|it| it.extras.erasure.is_some());
-    first_conflict(state, tenant, Operation::BackUp).or(is_erased.then_some(ERASED))
+    first_conflict(state, tenant, Operation::BackUp)
 }
 
 /// The keys of the clusters that need the password of a tenant's repository: its own, and those of its unfinished clones.
