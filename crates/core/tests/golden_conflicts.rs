@@ -95,7 +95,8 @@ fn arrange(fleet: &mut Fleet, point: &Point, situation: &str) -> Tenant {
         "all old copies" => ["c1", "c2", "c3", "c4"].into_iter().for_each(|cluster| moved(fleet, cluster, Stage::Soak)),
         "queued" => {
             fleet.limit_moves(MovesAtOnce { fleet: 1, ..UNLIMITED_MOVES });
-            ["other", "a"].into_iter().for_each(|tenant| drop(fleet.must(move_to(tenant, "c1"))));
+            fleet.must(move_to("other", "c1"));
+            fleet.must(move_to("a", "c1"));
         }
         _ => {
             fleet.must(put_spares("stocked", 1, Per::Pool));

@@ -27,7 +27,7 @@ fn policy(keep: Keep) -> BackupPolicy {
 }
 
 fn intent_of(fleet: &Fleet) -> BackupIntent {
-    intent(&fleet.state, &fleet.tenant("a"), id_of(fleet, "c0")).unwrap()
+    intent(&fleet.state, &fleet.tenant("a"), id_of(fleet, "c0")).expect("an intent")
 }
 
 fn is_held(fleet: &Fleet, point: &Point) -> bool {

@@ -25,7 +25,7 @@ fn from_store(fleet: &Fleet, tenant: &str, version: &str) -> Ask {
 fn fleet_with_template(text: &str) -> Fleet {
     let mut fleet = fleet_with(&[]);
     add_tenant(&mut fleet, "other", "c3");
-    let saved = fleet.state.class("shop", "saved").unwrap();
+    let saved = fleet.state.class("shop", "saved").expect("declared");
     let class = ClassVersion { version: "named".to_owned(), template: format!("{{\"a\":\"{text}\"}}"), ..ClassVersion::clone(saved) };
     fleet.must(Ask::PutClass { class: Box::new(class) });
     fleet
