@@ -52,6 +52,13 @@ pub struct ClassVersion {
     pub spares: Option<Spares>,
 }
 
+impl ClassVersion {
+    /// Whether the names of objects or volumes contain the tenant's name, so that no tenant with another name can take them over.
+    pub(crate) fn names_objects_after_tenant(&self) -> bool {
+        self.template.contains(TENANT_NAME) || self.volumes.iter().any(|volume| volume.name.as_str().contains(TENANT_NAME))
+    }
+}
+
 /// A class with a policy or spares begins with an empty text, which is no name, and these fields. Other classes have the bytes of earlier formats.
 impl Serialize for ClassVersion {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {

@@ -23,7 +23,7 @@ pub(crate) fn check_class(state: &State, class: &ClassVersion) -> Result<(), Rej
     if spares.count > MAX_SPARES {
         return Err(invalid("spec.spares", format!("must be at most {MAX_SPARES}")));
     }
-    if class.template.contains(TENANT_NAME) || class.volumes.iter().any(|volume| volume.name.as_str().contains(TENANT_NAME)) {
+    if class.names_objects_after_tenant() {
         return Err(invalid("spec.spares", format!("the class names objects with `{TENANT_NAME}`, and objects cannot be renamed")));
     }
     Ok(())

@@ -1,7 +1,7 @@
 //! Checks a tenant that starts with the backup of another one.
 
 use crate::model::backup::{NewTenant, Source};
-use crate::model::{ClassVersion, FeatureLevel, Kind, Rejection, TENANT_NAME, TenantSpec, in_use, invalid, not_found};
+use crate::model::{FeatureLevel, Kind, Rejection, TenantSpec, in_use, invalid, not_found};
 use crate::rules::{check_fence, check_new, find_class, find_tenant, resolve};
 use crate::state::State;
 
@@ -19,7 +19,7 @@ pub(crate) fn check_new_tenant(state: &State, NewTenant { source, spec, point }:
         Source::RepositoryV2 { store, name, .. } => {
             state.backup_store(store).ok_or_else(|| not_found(Kind::BackupStore, store.as_str()))?;
             if name.split('.').next() != Some(spec.name.as_str()) {
-                if names_objects_after_tenant(find_class(state, &spec.class, &spec.version)?) {
+                if find_class(state, &spec.class, &spec.version)?.names_objects_after_tenant() {
                     return Err(invalid("tenant", "cannot differ from the name in the backup, because the class names objects after it"));
                 }
                 spec.adoption = None;
@@ -32,7 +32,7 @@ pub(crate) fn check_new_tenant(state: &State, NewTenant { source, spec, point }:
             if record.is_none() || original.phase.is_purged() {
                 return refused("it has no backups");
             }
-            if names_objects_after_tenant(class) {
+            if class.names_objects_after_tenant() {
                 return refused("its class names objects after the tenant, so a clone would not find its data");
             }
             spec.adoption = None;
@@ -40,8 +40,4 @@ pub(crate) fn check_new_tenant(state: &State, NewTenant { source, spec, point }:
     }
     resolve(state, &mut spec)?;
     Ok(spec)
-}
-
-fn names_objects_after_tenant(class: &ClassVersion) -> bool {
-    class.template.contains(TENANT_NAME) || class.volumes.iter().any(|volume| volume.name.as_str().contains(TENANT_NAME))
 }
