@@ -6,7 +6,7 @@ use std::process::Command;
 use anyhow::{Context, Result};
 use roadstead_tests::group::{Group, Options, binary};
 use roadstead_tests::process::{Process, free_address, until};
-use roadstead_tests::testbed::{CSI_DRIVER, CSI_STORAGE_CLASS, CsiDriver, S3Server, STORAGE_CLASS, Snapshotter, WholeCluster};
+use roadstead_tests::testbed::{CSI_DRIVER, CSI_STORAGE_CLASS, CsiDriver, S3Server, STORAGE_CLASS, Snapshotter, WholeCluster, search_path};
 use roadstead_tests::{cli, joined};
 use serde_json::{Value, json};
 
@@ -96,7 +96,8 @@ impl Fleet {
 
     /// Runs `roadstead`, and returns its standard output. Splits `line` at spaces.
     pub(super) fn run(&self, line: &str) -> Result<String> {
-        output(cli::command(&self.group, 1, &line.split(' ').collect::<Vec<_>>())?.current_dir(self.group.folder()))
+        let mut command = cli::command(&self.group, 1, &line.split(' ').collect::<Vec<_>>())?;
+        output(command.current_dir(self.group.folder()).envs(S3Server::CREDENTIALS).env("PATH", search_path()))
     }
 
     pub(super) fn json(&self, line: &str) -> Result<Value> {

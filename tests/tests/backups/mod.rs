@@ -92,6 +92,8 @@ fn try_clone_and_erase(fleet: &Fleet, source: &Site, target: &Site, acknowledged
     bank_in(target)?.check(acknowledged).context("in the clone")?;
     fleet.run("backup twin --wait")?;
     println!("{}", fleet.run("delete tenant twin --purge --erase --wait")?);
+    let listed = fleet.run(&format!("restore --from {} --recovery-key recovery.key --dry-run", fleet.s3.location()))?;
+    ensure!(listed.contains("is left out: its tenant exists") && listed.contains("is left out: it was erased"), "{listed}");
     bank_in(source)?.check(acknowledged).context("in the original")
 }
 

@@ -7,6 +7,7 @@ mod verify;
 pub(super) mod erase;
 mod restoring;
 pub(super) mod recovery;
+mod bucket_client;
 mod bucket;
 mod found;
 mod hostnames;
