@@ -52,8 +52,6 @@ async fn a_lost_fleet_returns_with_its_data_and_its_earlier_backups_but_without_
     for (name, constraints) in [("deleted", json!({})), ("anvils", json!({})), ("pinned", json!({"cluster": "old"}))] {
         lost.apply(&document("Tenant", name, &json!({"owner": "acme", "class": "named@1.0.0", "constraints": constraints})))?;
     }
-    newest_backup(&lost, "deleted").await?;
-    lost.watch(&["delete", "tenant", "deleted", "--purge", "--watch"])?;
     newest_backup(&lost, "anvils").await?;
     let mut times = Vec::new();
     for text in ["earlier", "latest"] {
@@ -62,15 +60,18 @@ async fn a_lost_fleet_returns_with_its_data_and_its_earlier_backups_but_without_
         times.push(newest_backup(&lost, "anvils").await?);
     }
     newest_backup(&lost, "pinned").await?;
+    newest_backup(&lost, "deleted").await?;
+    lost.watch(&["delete", "tenant", "deleted", "--purge", "--watch"])?;
     says(&lost.run(&["status"])?, &["2 tenants have a Live newest backup"])?;
     lost.run(&["admin", "backup", "-o", &service])?;
     assert_eq!(fs::metadata(&service)?.permissions().mode() & 0o777, 0o600);
+    // No agent can mark the repository of the purged tenant from here on.
+    lost.stop().await?;
 
     let (world, recover) = (World::start().await?, ["restore", "--from", &bucket, "--recovery-key", &key]);
     let foreseen =
         ["is left out: its tenant was deleted", "tenant/pinned can get no place", "store/vault created", "tenant/anvils of acme"];
     until("the dry run has all findings", async || says(&refusal(&world, &[&recover[..], &["--dry-run"]].concat())?, &foreseen)).await?;
-    lost.stop().await?;
     says(&refusal(&world, &recover)?, &["tenant/pinned waits"])?;
     assert_eq!(fs::read_to_string(orders(&world, "anvils")?)?, "latest");
     ensure!(world.get("tenant", "deleted").is_err());

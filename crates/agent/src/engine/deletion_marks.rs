@@ -1,6 +1,6 @@
 //! Marks the repositories of deleted tenants, and removes the mark after an `undelete`.
 //!
-//! A store that cannot be reached must not hold a deletion up, so the attempts go on after the tenant has left the intent. If all of them
+//! A store that cannot be reached must not hold a deletion up for long, so the attempts go on after the tenant has left the intent. If all
 //! fail, the recovery of a fleet brings the tenant back. If a removal fails, the tenant's next backup makes the mark void.
 
 use std::collections::BTreeMap;
@@ -13,6 +13,7 @@ use roadstead_seal::repository::open_password;
 use roadstead_wire::clone::DeletionMark;
 use tokio::sync::Semaphore;
 use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::Instant;
 use tracing::warn;
 
 use super::intent::ReceivedIntent;
@@ -24,10 +25,12 @@ const AT_ONCE: usize = 2;
 /// The attempts cover an outage of the store of about an hour.
 const ATTEMPTS: usize = 30;
 const RETRY_AFTER: Duration = Duration::from_secs(120);
+/// For how long the end of a purge waits for its mark.
+const AWAITED_FOR: Duration = Duration::from_secs(30);
 
 pub(super) struct DeletionMarks {
     /// The marks of the intent that are written, or being written.
-    begun: BTreeMap<TenantId, (DeletionMark, AbortHandle)>,
+    begun: BTreeMap<TenantId, (DeletionMark, AbortHandle, Instant)>,
     tasks: JoinSet<()>,
     turns: Arc<Semaphore>,
 }
@@ -42,7 +45,7 @@ impl DeletionMarks {
         let Some(key) = intent.key().filter(|_| !intent.is_kept()) else { return };
         let ended = Vec::from_iter(self.begun.extract_if(.., |id, _| !intent.deletion_marks().contains_key(id)));
         // A purged tenant has no intent for backups, and its mark stays.
-        for (id, (mark, writing)) in ended.into_iter().filter(|(id, _)| intent.backup_of(*id).is_some()) {
+        for (id, (mark, writing, _)) in ended.into_iter().filter(|(id, _)| intent.backup_of(*id).is_some()) {
             writing.abort();
             self.spawn(interpreter, key, id, mark, false);
         }
@@ -50,9 +53,14 @@ impl DeletionMarks {
             if !self.begun.contains_key(id)
                 && let Some(writing) = self.spawn(interpreter, key, *id, mark.clone(), true)
             {
-                self.begun.insert(*id, (mark.clone(), writing));
+                self.begun.insert(*id, (mark.clone(), writing, Instant::now()));
             }
         }
+    }
+
+    /// Whether the end of this tenant's purge should wait. After that, no later agent could write the mark.
+    pub(super) fn is_awaited(&self, id: TenantId) -> bool {
+        self.begun.get(&id).is_some_and(|(_, writing, began)| !writing.is_finished() && began.elapsed() < AWAITED_FOR)
     }
 
     /// `None` if this cluster lacks the password.

@@ -481,6 +481,7 @@ impl<I: Interpreter> Engine<I> {
             workers: &self.workers,
             movers: &self.movers,
             backups: &self.backups,
+            deletion_marks: &self.deletion_marks,
             sleepers: &self.sleepers,
             mover_support: move_check::support(&self.interpreter),
             shared_drivers: self.interpreter.shared_drivers(),

@@ -12,6 +12,7 @@ use roadstead_core::model::{Capacity, ClusterDetails, ClusterEntry, ClusterInfo,
 use roadstead_core::reconcile::{Condition, Step, TenantSeen};
 
 use super::backups::Backups;
+use super::deletion_marks::DeletionMarks;
 use super::intent::ReceivedIntent;
 use super::movers::{MoverReport, Movers};
 use super::observations::Observations;
@@ -91,6 +92,7 @@ pub(super) struct Sources<'a> {
     pub(super) workers: &'a Workers,
     pub(super) movers: &'a Movers,
     pub(super) backups: &'a Backups,
+    pub(super) deletion_marks: &'a DeletionMarks,
     pub(super) sleepers: &'a Sleepers,
     /// Whether tenants can move from and to this cluster, and the address of the cluster's relay.
     pub(super) mover_support: MoverSupport,
@@ -110,6 +112,7 @@ impl<'a> Sources<'a> {
             workers,
             movers,
             backups,
+            deletion_marks: _,
             sleepers,
             ref mover_support,
             shared_drivers,
@@ -185,6 +188,12 @@ impl<'a> Sources<'a> {
 
     fn condition(&self, id: TenantId, step: Option<&Step>) -> Option<Condition> {
         let condition = step.map(|step| self.planner.condition(id, step, self.intent.ready_within(id), self.time));
+        let condition = condition.map(|condition| match condition {
+            Condition::Absent if self.deletion_marks.is_awaited(id) => {
+                Condition::Progressing("its backup store has not recorded the deletion yet".to_owned())
+            }
+            other => other,
+        });
         let Some(failure) = self.observations.failure() else { return condition };
         // No worker can undo a loss, so an earlier observation of a loss is still valid.
         let loss = condition.filter(|condition| is_loss(condition) && self.observations.tenant(id).is_some());
