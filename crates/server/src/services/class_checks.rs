@@ -9,9 +9,11 @@ use roadstead_core::model::backup::Point;
 use roadstead_core::model::{ClassVersion, FeatureLevel, Kind, TenantSpec};
 use roadstead_core::state::State;
 use roadstead_wire::errors::{ApiError, Violation};
+use roadstead_wire::identity::Role;
 
 use super::context::Context;
 use super::sleep::{check_class_level, check_level};
+use crate::auth::Access;
 
 /// The most existing versions of a class that a new version is compared with, newest first.
 const MAX_COMPARED: usize = 16;
@@ -41,6 +43,22 @@ impl From<&v1::PutClassRequest> for Compared {
 pub(super) async fn check_class(context: &Context, version: &ClassVersion, with: Compared) -> Result<(), ApiError> {
     let (state, version) = (context.state(false).await?, version.clone());
     context.heavy(move || check_class_in(&state, &version, with)).await
+}
+
+/// Like [`check_class`], but a version from a backup may be older than some checks, which must not prevent a recovery. Only admins are
+/// exempt, because the service cannot verify where a version comes from, and admins may replace its whole state anyway.
+pub(super) async fn check_put_class(
+    context: &Context,
+    access: &Access,
+    request: &v1::PutClassRequest,
+    version: &ClassVersion,
+) -> Result<(), ApiError> {
+    if !request.from_backup || access.caller().role != Role::Admin {
+        return check_class(context, version, request.into()).await;
+    }
+    check_class_level(&*context.state(false).await?, version)?;
+    let version = version.clone();
+    context.heavy(move || Class::parse(&version).map(drop).map_err(findings)).await
 }
 
 /// Like [`check_class`], with the versions in `state`.

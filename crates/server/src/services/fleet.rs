@@ -18,7 +18,7 @@ use tonic::{Request, Response, Status};
 use tracing::info;
 
 use super::change::{ChangeCall, ChangeMessage};
-use super::class_checks::check_class;
+use super::class_checks::check_put_class;
 use super::cluster_facts;
 use super::context::Context;
 use super::dry_run::{commit_or_try, try_request};
@@ -240,7 +240,7 @@ impl FleetService for Fleet {
     async fn put_class(&self, request: Request<v1::PutClassRequest>) -> Result<Response<v1::PutClassResponse>, Status> {
         let call = ChangeCall::receive(request)?;
         let (retry, class) = call.check(|check, message| class::class(check, message.class.as_ref()))?;
-        check_class(&self.context, &class, (&call.message).into()).await?;
+        check_put_class(&self.context, &call.access, &call.message, &class).await?;
         let (name, version) = (class.name.clone(), class.version.clone());
         let state = self.change(&call.access, retry, Ask::PutClass { class: Box::new(class) }, call.message.dry_run).await?;
         Ok(Response::new(v1::PutClassResponse { class: Some(wire_class(&state, name.as_str(), &version)?) }))

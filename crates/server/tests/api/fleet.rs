@@ -244,3 +244,15 @@ async fn class_that_cannot_be_rendered_is_refused_with_its_field() {
     world.fleet.put_class(v1::PutClassRequest { skip_newest: true, ..with("3.0.0", &deployment("other")) }).await.unwrap();
     world.fleet.put_class(with("2.0.0", &deployment("web"))).await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_an_admin_brings_a_class_from_a_backup_that_the_checks_refuse() {
+    let world = World::with_clusters(1, 0).await;
+    for (role, from_backup, is_accepted) in [("operator", true, false), ("admin", false, false), ("admin", true, true)] {
+        let mut request = v1::PutClassRequest { from_backup, ..put_class("old", "1.0.0") };
+        let without_examples = r#"{"type": "object", "required": ["plan"], "properties": {"plan": {"type": "string"}}}"#;
+        request.class.as_mut().unwrap().values_schema_json = without_examples.into();
+        let answer = v1::fleet_service_client::FleetServiceClient::new(world.connect(role, "me", &[]).await).put_class(request).await;
+        assert_eq!(answer.is_ok(), is_accepted, "{role}: {answer:?}");
+    }
+}
