@@ -50,7 +50,7 @@ impl TroubleMetrics {
     }
 
     fn scrape_backups(&self, state: &State) {
-        let (now, mut troubled, mut oldest) = (roadstead_wire::backup::wall_time(), 0, 0);
+        let (now, mut troubled, mut oldest) = (state.time_for_ages(roadstead_wire::backup::wall_time()), 0, 0);
         for tenant in state.backed_up().filter_map(|id| state.tenant_by_id(id)) {
             troubled += i64::from(backup::trouble(state, &tenant, now).is_some_and(|trouble| trouble.kind != TroubleKind::Waits));
             oldest = oldest.max(backup::age(state, &tenant, now).unwrap_or_default().0 / 1000);

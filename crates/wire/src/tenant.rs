@@ -211,14 +211,14 @@ pub fn wire_sleep(state: &State, tenant: &Tenant) -> Option<v1::SleepStatus> {
 /// What a restore waits for, or that a backup has failed or is late.
 #[must_use]
 pub fn backup_trouble(state: &State, tenant: &Tenant) -> Option<Trouble> {
-    roadstead_core::rules::backup::trouble(state, tenant, backup::wall_time())
+    roadstead_core::rules::backup::trouble(state, tenant, state.time_for_ages(backup::wall_time()))
 }
 
 /// What a cluster's agent does about a tenant's backups.
 #[must_use]
 pub fn wire_backup_intent(state: &State, id: TenantId, cluster: ClusterId) -> Option<v1::BackupIntent> {
     let tenant = state.backups_of(id).and_then(|_| state.tenant_by_id(id))?;
-    let intent = roadstead_core::rules::backup::intent(state, &tenant, cluster)?.checked_at(backup::wall_time());
+    let intent = roadstead_core::rules::backup::intent(state, &tenant, cluster)?.checked_at(state.time_for_expiry(backup::wall_time()));
     Some(crate::backup_agents::wire_intent(&intent, wire_spec(&tenant.spec)))
 }
 

@@ -34,6 +34,7 @@ impl Applier<'_> {
         }
         self.state.revision.incarnation = incarnation;
         self.abort_unwritten_restores();
+        self.hold_after_restore();
         self.abandon_spares();
         // A token may be used only once, and any of these tokens may have been used since the backup.
         self.state.records.join_tokens = Default::default();

@@ -65,6 +65,7 @@ impl Applier<'_> {
                     self.write_instead(id, &point);
                 }
                 self.compare_backup_size(id, &point);
+                self.hold_backdated(id, &point);
                 let now = self.time();
                 self.change_backups(id, |backups| {
                     if let Some(work) = backups.extras.rollout.as_mut().filter(|work| point.revision >= work.request) {

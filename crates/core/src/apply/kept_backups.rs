@@ -1,12 +1,14 @@
 //! Lets only an operator's order shorten the life of a tenant's backups, and notices backups that are suddenly almost empty.
 
 use super::applier::Applier;
-use crate::model::backup::{Cause, Kept, Point};
-use crate::model::{FeatureLevel, Tenant, TenantId, TenantSpec};
+use crate::model::backup::{Cause, Keep, Kept, Point};
+use crate::model::{FeatureLevel, Millis, Revision, Tenant, TenantId, TenantSpec};
 use crate::sabotage::{self, Fault};
 
 /// The start of the principals with the role `client`, which may not erase backups.
 const CLIENT: &str = "client:";
+/// A backup that is dated this long before its report counts as one from a wrong clock. A large backup takes hours.
+const REPORTED_WITHIN: Millis = Millis::from_secs(6 * 3600);
 
 impl Applier<'_> {
     /// Must see every change of a tenant's spec.
@@ -46,6 +48,27 @@ impl Applier<'_> {
     fn is_in_undo(&self, tenant: &Tenant) -> bool {
         let rollout = self.state.rollout_of(tenant.spec.class.as_str());
         rollout.is_some_and(|it| it.is_undo && !it.state.has_ended() && self.state.member_of(&it.class, tenant.id).is_some())
+    }
+
+    /// The backups from a clock that is behind would expire as soon as the clock is corrected. Dates decide for a week at most: after
+    /// that, `keep` counts periods.
+    pub(super) fn hold_backdated(&mut self, id: TenantId, point: &Point) {
+        if self.state.wall_clock(self.time()).since(point.time) > REPORTED_WITHIN {
+            self.hold_for_a_week(id, point.next_revision());
+        }
+    }
+
+    /// A restored service may have forgotten a longer `keep`. The hold gives operators time to apply it again.
+    pub(super) fn hold_after_restore(&mut self) {
+        let restored = Revision { incarnation: self.state.incarnation(), index: 0 };
+        Vec::from_iter(self.state.backed_up()).into_iter().for_each(|id| self.hold_for_a_week(id, restored));
+    }
+
+    fn hold_for_a_week(&mut self, id: TenantId, below: Revision) {
+        if self.state.level() >= FeatureLevel::KEPT_BACKUPS {
+            let until = self.time().after(Keep::WEEK);
+            self.change_kept(id, |kept| kept.hold_until(below, until));
+        }
     }
 
     /// Must be called before `point` becomes the newest backup. A requested backup confirms the size of the previous one.

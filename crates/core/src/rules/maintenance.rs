@@ -187,14 +187,15 @@ pub(crate) fn conflicting_clusters(state: &State, tenants: &[Tenant], now: Times
     windows.into_iter().filter_map(conflicts).collect()
 }
 
-/// The lag of replicated time, if any window is in use and the recorded lag is wrong. `now` and `wall_clock` must be the same moment.
+/// The lag of replicated time, if any window or backup store is in use and the recorded lag is wrong. `now` and `wall_clock` must be the same moment.
 #[must_use]
 pub fn lag_to_record(state: &State, now: Timestamp, wall_clock: Timestamp) -> Option<ClockLag> {
-    let has_windows = || {
+    let needs_dates = || {
         state.maintenance_windows().next().is_some()
+            || state.backup_stores().next().is_some()
             || state.move_policy().window.is_some()
             || state.migrations().any(|(_, migration)| migration.options.window.is_some())
     };
     let is_wrong = state.wall_clock(now).0.abs_diff(wall_clock.0) > LAG_TOLERANCE_MS;
-    (is_wrong && state.level() >= FeatureLevel::PLANS && has_windows()).then(|| ClockLag(wall_clock.0.wrapping_sub(now.0).cast_signed()))
+    (is_wrong && state.level() >= FeatureLevel::PLANS && needs_dates()).then(|| ClockLag(wall_clock.0.wrapping_sub(now.0).cast_signed()))
 }

@@ -2,7 +2,7 @@
 
 use super::State;
 use crate::model::backup::{BackupPolicy, Backups, DataUid, Hold, Kept, LostPlace, Origin, Point, Restore, Store};
-use crate::model::{Cluster, Epoch, EventKind, Name, TenantId, TenantSpec};
+use crate::model::{Cluster, Epoch, EventKind, Name, TenantId, TenantSpec, Timestamp};
 
 impl State {
     /// The value of `tenant.uid` in a tenant's class, if the tenant has the data of another tenant.
@@ -45,6 +45,18 @@ impl State {
     #[must_use]
     pub fn kept_backups(&self, id: TenantId) -> Option<&Kept> {
         self.records.kept_backups.get(&id)
+    }
+
+    /// The time against which the ages of backups are checked. A replica whose `own` clock is behind uses the leader's at the last entry.
+    #[must_use]
+    pub fn time_for_ages(&self, own: Timestamp) -> Timestamp {
+        own.max(self.wall_clock(self.time()))
+    }
+
+    /// The time that a backup's date must not exceed if others expire by it. Both the leader's clock and a replica's `own` must agree.
+    #[must_use]
+    pub fn time_for_expiry(&self, own: Timestamp) -> Timestamp {
+        own.min(self.wall_clock(self.time()))
     }
 
     /// The hold on a tenant's backups, unless it has ended.

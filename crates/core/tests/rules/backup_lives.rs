@@ -1,7 +1,7 @@
 //! The order, the ages and the lives of backups: only an operator's order shortens a life.
 
 use super::plan_fleet::{fleet_with, id_of};
-use super::restore_fleet::wanted_in;
+use super::restore_fleet::{restore, wanted_in};
 use crate::common::backups::*;
 use crate::common::*;
 use roadstead_core::model::backup::{BackupCommand, BackupIntent, BackupPolicy, Cause, Consistency, Keep, News, Point};
@@ -10,6 +10,7 @@ use roadstead_core::model::{Ask, ClassVersion, Millis, ObservedPhase, Outcome, R
 use roadstead_core::reconcile::backup::{Work, expired, next};
 use roadstead_core::reconcile::{Condition, NamespaceSeen, Step, TenantSeen};
 use roadstead_core::rules::backup::{age, intent, trouble};
+use roadstead_core::rules::maintenance::lag_to_record;
 
 const HOUR: u64 = 3_600_000;
 const DAY: u64 = 24 * HOUR;
@@ -207,4 +208,37 @@ fn a_sleeper_gets_one_backup_for_each_sleep_and_is_not_late() {
             [false, true]
         );
     }
+}
+
+#[test]
+fn backups_from_a_clock_that_is_behind_are_held_for_a_week_after_its_correction() {
+    let (mut fleet, first) = saved();
+    fleet.time = fleet.time.after(Millis(30 * DAY));
+    let behind = Point { time: first.time.after(Millis(HOUR)), cause: Cause::Requested, ..first };
+    report(&mut fleet, &behind);
+    for (days, stays) in [(6, true), (2, false)] {
+        fleet.time = fleet.time.after(Millis(days * DAY));
+        back_up(&mut fleet, "a");
+        assert_eq!(is_held(&fleet, &behind), stays);
+    }
+}
+
+#[test]
+fn a_replica_with_a_wrong_clock_goes_by_the_clock_of_the_leader() {
+    let (mut fleet, first) = saved();
+    fleet.time = fleet.time.after(Millis(DAY));
+    let ahead = Point { time: fleet.time.after(Millis(2 * DAY)), ..first.clone() };
+    report(&mut fleet, &ahead);
+    assert!(intent_of(&fleet).checked_at(fleet.state.time_for_expiry(ahead.time)).record.pinned_below > first.revision);
+    assert!(age(&fleet.state, &fleet.tenant("a"), fleet.state.time_for_ages(first.time)) >= Some(Millis(DAY)));
+    assert!(lag_to_record(&fleet.state, fleet.time, ahead.time).is_some(), "a store needs the leader's clock after an outage");
+}
+
+#[test]
+fn a_restore_into_a_new_group_holds_the_backups_that_it_does_not_know() {
+    let (mut fleet, _) = saved();
+    let restored = restore(&fleet);
+    let later = back_up(&mut fleet, "a");
+    let hold = restored.state.backup_hold(fleet.tenant("a").id).unwrap();
+    assert!(hold.below > later.revision && hold.until.since(restored.state.time()) == Millis(7 * DAY));
 }

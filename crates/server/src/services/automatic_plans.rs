@@ -25,7 +25,7 @@ pub(super) async fn run(handle: Handle) {
         let Ok(state) = handle.read(false).await else { continue };
         if let Some(lag) = lag_to_record(&state, contacts.now, wall_clock) {
             match submit(&handle, PlanRequest::RecordLag(lag)).await {
-                Ok(()) => info!(lag_ms = lag.0, "recorded the lag of replicated time, for windows"),
+                Ok(()) => info!(lag_ms = lag.0, "recorded the lag of replicated time, for windows and backups"),
                 Err(error) => warn!(error, "failed to record the lag of replicated time; windows may open at the wrong time"),
             }
         }

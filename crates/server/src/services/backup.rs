@@ -56,7 +56,7 @@ impl BackupService for Backups {
         let state = self.context.read(request.into_inner().consistency).await?;
         let stores = state.backup_stores().map(|it| v1::BackupStore { revision: Some(wire_revision(it.changed)), ..wire_store(&it.spec) });
         let stores = stores.collect();
-        let (found, gaps) = self.context.heavy(move || Ok((oldest(&state, wall_time()), gaps(&state)))).await?;
+        let (found, gaps) = self.context.heavy(move || Ok((oldest(&state, state.time_for_ages(wall_time())), gaps(&state)))).await?;
         let (oldest_age, name) = found.map(|(age, tenant)| (wire_duration(age), tenant.spec.name.to_string())).unzip();
         let wire = |Counted { count, first }| Some(v1::CountedTenants { count, first: first.iter().map(ToString::to_string).collect() });
         Ok(Response::new(v1::ListBackupStoresResponse {

@@ -30,7 +30,8 @@ pub(super) fn add(state: &State, plan: &mut Plan) {
         let turns = turns.entry(planned.target).or_default();
         turns.sort_unstable();
         turns[0] += PREPARATION_S + point.bytes / (RATE_MB * 1_000_000);
-        planned.why += &format!(", {} min old, {}; back in about {} min", minutes_since(point), size(point.bytes), turns[0].div_ceil(60));
+        planned.why +=
+            &format!(", {} min old, {}; back in about {} min", minutes_since(state, point), size(point.bytes), turns[0].div_ceil(60));
     }
     plan.notes.extend(turns.into_values().flatten().max().map(|seconds| {
         format!("the restores take about {} min, if each needs {PREPARATION_S} s and then reaches {RATE_MB} MB/s", seconds.div_ceil(60))
@@ -71,8 +72,8 @@ fn size(bytes: u64) -> String {
     format!("{}{name}", bytes / unit)
 }
 
-fn minutes_since(point: &Point) -> u64 {
-    wall_time().since(point.time).0 / 60_000
+fn minutes_since(state: &State, point: &Point) -> u64 {
+    state.time_for_ages(wall_time()).since(point.time).0 / 60_000
 }
 
 /// Sums up what `--restore` would lose.
@@ -82,7 +83,7 @@ fn notes_on_backups(state: &State, plan: &Plan) -> Vec<String> {
         state.tenants_of_cluster(lost.id).filter(|it| it.phase.binding().is_some_and(|it| it.cluster == lost.id) && !it.phase.is_deleted());
     let points: Vec<_> = tenants.filter_map(|tenant| Some((state.recovery_point(tenant.id)?, tenant.spec.name))).collect();
     let oldest = points.iter().min_by_key(|(point, _)| point.time).map(|(point, name)| {
-        let (count, minutes) = (points.len(), minutes_since(point));
+        let (count, minutes) = (points.len(), minutes_since(state, point));
         format!("{HAVE_BACKUPS}: {count}; the oldest, of {name}, is {minutes} min old")
     });
     let live = points.iter().filter(|(point, _)| point.consistency == Consistency::Live && point.bytes > 0).count();
@@ -125,7 +126,7 @@ fn notes_on_backups(state: &State, plan: &Plan) -> Vec<String> {
     let ended = ended.map(|(point, name)| {
         format!(
             "tenants such as {name} no longer have `backup`: --restore brings their last backup, which is {} min old",
-            minutes_since(point)
+            minutes_since(state, point)
         )
     });
     let earlier = points.iter().find(|(point, name)| spec_of(name).is_some_and(|spec| (spec.class, spec.version) != point.class));
@@ -140,7 +141,7 @@ fn notes_on_backups(state: &State, plan: &Plan) -> Vec<String> {
         };
         Some(format!("tenants such as {name} stay stopped until you correct this: {why}"))
     });
-    let ahead = points.iter().find(|(point, _)| point.is_ahead_of(wall_time())).map(|(_, name)| {
+    let ahead = points.iter().find(|(point, _)| point.is_ahead_of(state.time_for_ages(wall_time()))).map(|(_, name)| {
         format!("tenants such as {name} have a backup that is dated in the future: it may be much older than this plan says")
     });
     [oldest, ahead, live, moving, changed, failed, twice, ended, earlier, unfit].into_iter().flatten().collect()

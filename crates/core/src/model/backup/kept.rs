@@ -17,7 +17,7 @@ pub struct Kept {
     pub shrunk_from: Option<u64>,
 }
 
-/// Keeps backups from expiring after a change of their policy that no operator has ordered.
+/// Keeps backups from expiring after a change of their policy that no operator has ordered, or after a wrong clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hold {
     /// The hold covers the backups with a lower revision.
@@ -27,9 +27,14 @@ pub struct Hold {
 }
 
 impl Kept {
-    /// Holds the backups from before a change for as long as `old` keeps any backup. An earlier hold is never shortened.
+    /// Holds the backups from before a change for as long as `old` keeps any backup.
     pub(crate) fn hold(&mut self, old: &BackupPolicy, change: Revision, now: Timestamp) {
-        let until = now.after(old.lives().into_iter().max().unwrap_or_default());
-        self.hold = Some(Hold { below: change, until: self.hold.map_or(until, |earlier| earlier.until.max(until)) });
+        self.hold_until(change, now.after(old.lives().into_iter().max().unwrap_or_default()));
+    }
+
+    /// An earlier hold is never shortened.
+    pub(crate) fn hold_until(&mut self, below: Revision, until: Timestamp) {
+        let earlier = self.hold.unwrap_or(Hold { below, until });
+        self.hold = Some(Hold { below: below.max(earlier.below), until: until.max(earlier.until) });
     }
 }
