@@ -38,7 +38,14 @@ impl TopFolder {
 }
 
 /// Checks that an empty volume may be mirrored. `earlier` is the top folder that this side has copied before.
-pub(crate) fn check_emptied(volume: &Volume, earlier: Option<TopFolder>) -> Result<(), Error> {
+pub(crate) fn check_emptied(volume: &Volume, earlier: Option<TopFolder>, is_final: bool) -> Result<(), Error> {
+    // The target's files are from before this copy, and may be all that is left after an accident. A last round goes on, because its tenant
+    // is stopped.
+    if earlier.is_none() && !is_final {
+        let problem = "is empty, and the copy would delete the files that the target has; check the mount, or save these files. If \
+                       everything was deleted on purpose, create a file";
+        return Err(volume.refused(problem.to_owned()));
+    }
     // The agent compares the marker with its own record, and each round compares it with the marker at the start.
     let is_marked = !volume.marker()?.is_empty();
     let is_same = match earlier {

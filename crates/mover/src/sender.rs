@@ -173,7 +173,7 @@ impl Sender<'_> {
         })?;
         // The scan always finds the top folder.
         if scan.entries == 1 && last.entries > 1 {
-            check_emptied(volume, last.top)?;
+            check_emptied(volume, last.top, round.is_final)?;
         }
         volume.left_out(offer.is_marked).for_each(|name| scan.tally.add(Loss::Private, name));
         let taken = if offer.can_stash { take_renamed(&mut scan, volume)? } else { Taken::new() };

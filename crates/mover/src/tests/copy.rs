@@ -84,6 +84,21 @@ async fn a_volume_that_its_tenant_empties_is_mirrored() {
 }
 
 #[tokio::test]
+async fn a_volume_that_was_emptied_before_the_copy_replaces_old_files_only_after_a_confirmation() {
+    let pair = Pair::new().await;
+    fs::write(pair.from(".roadstead-volume"), "mounted").unwrap();
+    fs::write(pair.to("old"), "x").unwrap();
+    let mut pair = pair.restart().await;
+    for number in 1..3 {
+        let (sent, _) = tokio::join!(pair.source.round(Round { number, is_final: false }), pair.target.next_round());
+        assert!(matches!(sent, Err(Error::Volume { .. })) && pair.to("old").exists(), "{sent:?}");
+    }
+    fs::write(pair.from("new"), "x").unwrap();
+    pair.round(3, false).await;
+    assert!(!pair.to("old").exists());
+}
+
+#[tokio::test]
 async fn an_empty_folder_in_place_of_the_volume_is_refused() {
     let mut pair = Pair::new().await;
     fs::write(pair.from("file"), "x").unwrap();
