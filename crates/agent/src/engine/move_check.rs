@@ -59,7 +59,10 @@ pub(super) async fn check<I: Interpreter>(interpreter: &I, tenant: &DesiredTenan
 /// a return has no stage `Reserve`.
 pub(super) fn source_obstacle(tenant: &DesiredTenant, seen: &TenantSeen) -> Option<String> {
     let differs = || !seen.stopped && [Part::Secrets, Part::Workloads].iter().any(|part| seen.parts.get(part) == Some(&PartSeen::Differs));
-    let untried = || seen.stop_obstacle.clone().or_else(|| differs().then(|| "its last change is not carried out yet".to_owned()));
+    // The target would repeat an open command of `personalise`, and the tenant is not ready there until the command has succeeded.
+    let command = || seen.open_command.clone().filter(|_| !seen.stopped);
+    let change = || differs().then(|| "its last change is not carried out yet".to_owned());
+    let untried = || seen.stop_obstacle.clone().or_else(change).or_else(command);
     let found = match &tenant.rendered {
         Err(why) => Some(why.clone()),
         // A program that is starting may miss the signal to end, and requests would wait for its whole grace period.
@@ -116,5 +119,20 @@ pub(super) async fn volumes(
         interpreter.volume_facts(tenant).await.map(Some)
     } else {
         Ok(None)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::engine::tests::cluster::tenant;
+
+    #[test]
+    fn an_open_command_holds_back_the_stop_of_a_running_tenant() {
+        let tenant = DesiredTenant { rendered: Ok(Arc::default()), ..tenant() };
+        let seen = |stopped| TenantSeen { stopped, open_command: Some("it fails".to_owned()), ..TenantSeen::default() };
+        assert_eq!([false, true].map(|stopped| source_obstacle(&tenant, &seen(stopped))), [Some("it fails".to_owned()), None]);
     }
 }
