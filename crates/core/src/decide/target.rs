@@ -45,6 +45,15 @@ impl WorkingCopy {
         if let Some(pin) = tenant.spec.constraints.cluster.as_ref().filter(|pin| named.is_some_and(|to| to.spec.name != **pin)) {
             return Err(refused(tenant, &format!("it is pinned to {pin}; change its `constraints.cluster` first")));
         }
+        // An orphan of the tenant would abort the move. The reported orphans may be those of others, so their clusters are the last choice.
+        let mut with_orphans = state.may_have_orphan_of(tenant.id).peekable();
+        if to.is_none() && with_orphans.peek().is_some() {
+            let mut others = ledger.clone();
+            with_orphans.for_each(|cluster| close(&mut others, state, cluster));
+            if let Ok(target) = self.place_elsewhere(state, &others, tenant, source, None) {
+                return Ok(target);
+            }
+        }
         self.place_elsewhere(state, &ledger, tenant, source, to)
     }
 

@@ -1,9 +1,13 @@
-//! Tests of new tenants that have the name of an orphan.
+//! Tests of what an orphan prevents: new tenants with its name, moves into its cluster, and the deletion of that cluster.
 
-use super::restore_fleet::{report_rest, restore};
+use super::moving_fleet::cluster_of;
+use super::plan_fleet::{act, fleet_with};
+use super::restore_fleet::{epoch_of, report_all, report_rest, restore};
 use crate::common::*;
+use roadstead_core::model::ObservedPhase::Running;
+use roadstead_core::model::migration::Side;
 use roadstead_core::model::orphans::OrphansReport;
-use roadstead_core::model::{Ask, ClusterInfo, Observation, TenantId};
+use roadstead_core::model::{Ask, ClusterInfo, Epoch, Observation, TenantId};
 use roadstead_core::schedule::describe_reason;
 
 fn report_orphans(fleet: &mut Fleet, orphans: &[(&str, TenantId)]) {
@@ -47,4 +51,24 @@ fn a_cluster_whose_agent_reports_orphans_is_deleted_only_by_forgetting_it() {
     fleet.must(Ask::Observe(Box::new(Observation { report: report("c0", None, Vec::new()), tenants: Vec::new(), info })));
     assert!(fleet.refused(Ask::DeleteCluster { name: name("c0"), forget: false }).to_string().contains("it has 1 orphans"));
     fleet.must(Ask::DeleteCluster { name: name("c0"), forget: true });
+}
+
+#[test]
+fn a_drain_chooses_the_cluster_that_may_have_the_tenants_orphan_last() {
+    let target = |orphans, cordoned: &[&str]| {
+        let mut fleet = restore(&fleet_with(&[("a", "c0")]));
+        let later = Epoch { index: 1000, ..epoch_of(&fleet, "a") };
+        report_all(&mut fleet, "c1", &[("a", later, Running)]);
+        report_rest(&mut fleet);
+        fleet.observe("a", Running);
+        let info = Some(ClusterInfo { orphans, ..ClusterInfo::default() });
+        fleet.must(Ask::Observe(Box::new(Observation { report: report("c0", None, Vec::new()), tenants: Vec::new(), info })));
+        for cluster in cordoned {
+            fleet.must(Ask::CordonCluster { name: name(cluster), cordoned: true });
+        }
+        fleet.must(Ask::DrainCluster { name: name("c1"), stop: false });
+        act(&mut fleet);
+        cluster_of(&fleet, Side::Target)
+    };
+    assert_eq!([target(0, &["c3"]), target(1, &["c3"]), target(1, &["c2", "c3"])], ["c0", "c2", "c0"]);
 }
