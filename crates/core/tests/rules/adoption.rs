@@ -1,6 +1,7 @@
 //! Tests that an adopted tenant keeps its namespace and the names of its volumes, and when it can be given back.
 
 use super::moving_fleet::{OPTIONS, advance_to, cluster_of, fleet_with_movers, moving, observe};
+use super::restore_fleet::{report_rest, restore, step_of, wanted_in};
 use crate::common::*;
 use roadstead_core::model::AdoptionControl::{Confine, GiveBack};
 use roadstead_core::model::intent::TenantIntent;
@@ -8,6 +9,7 @@ use roadstead_core::model::migration::{Side, Stage};
 use roadstead_core::model::{
     Ask, Bytes, Command, FeatureLevel, Observation, ObservedFacts, ObservedPhase, Rejection, TenantSpec, TroubleKind, VolumeSpec,
 };
+use roadstead_core::reconcile::{Condition, NamespaceSeen, TenantSeen};
 use roadstead_core::rules::intent;
 
 fn fleet_at(level: FeatureLevel) -> Fleet {
@@ -117,4 +119,31 @@ fn a_purge_that_is_stuck_in_a_move_ends_when_neither_cluster_can_remove_more() {
             fleet.check();
         }
     }
+}
+
+#[test]
+fn a_tenant_that_was_adopted_again_since_a_backup_with_its_move_does_not_stay_releasing() {
+    let mut backup = fleet_at(FeatureLevel(FeatureLevel::STUCK_PURGES.0 - 1));
+    backup.support_moves();
+    backup.must(adopt(adopted("a")));
+    backup.observe("a", ObservedPhase::Running);
+    backup.report_facts("a", &[("data", 7)], None);
+    backup.must(Ask::MoveTenant { name: name("a"), to: None, options: OPTIONS });
+    advance_to(&mut backup, Stage::Soak);
+    // Since the backup, the tenant has returned to c0, and was released and adopted with another UID.
+    let mut fleet = restore(&backup);
+    report_rest(&mut fleet);
+    fleet.must(Ask::ReleaseTenant { name: name("a"), purge: true, expected: None });
+    fleet.settle();
+    let taken = TenantSeen { namespace: NamespaceSeen::Foreign("another tenant".to_owned()), ..TenantSeen::default() };
+    let step = step_of(&wanted_in(&fleet, "c0").expect("named in the intent"), &taken);
+    assert!(step.actions.is_empty() && matches!(step.condition, Condition::Blocked(_)), "{step:?}");
+    report_taken_namespace(&mut fleet, Side::Source);
+    observe(&mut fleet, Side::Target, ObservedPhase::Absent);
+    fleet.settle();
+    assert!(matches!(fleet.refused(Ask::ControlAdoption(name("a"), GiveBack)), Rejection::InUse { .. }));
+    fleet.command(Command::RaiseLevel { level: FeatureLevel::STUCK_PURGES });
+    fleet.must(Ask::ControlAdoption(name("a"), GiveBack));
+    fleet.must(adopt(adopted("a")));
+    fleet.check();
 }

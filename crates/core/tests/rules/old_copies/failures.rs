@@ -7,6 +7,7 @@ use roadstead_core::model::{Epoch, EventKind, Incarnation};
 
 use super::*;
 use crate::rules::moving_fleet::report_after_restore;
+use crate::rules::restore_fleet;
 
 fn delete(purge: bool) -> Ask {
     Ask::ReleaseTenant { name: name("a"), purge, expected: None }
@@ -343,9 +344,31 @@ fn a_source_that_reports_newer_data_after_a_waiver_gets_no_epoch_in_which_it_wou
     assert_eq!(role_in(&fleet, "c0"), None, "agents leave an orphan alone");
 
     fleet.command(Command::Incarnate { incarnation: Incarnation(2) });
-    crate::rules::restore_fleet::report_all(&mut fleet, "c0", &[("a", later(1), Running)]);
-    crate::rules::restore_fleet::report_rest(&mut fleet);
+    restore_fleet::report_all(&mut fleet, "c0", &[("a", later(1), Running)]);
+    restore_fleet::report_rest(&mut fleet);
     assert_eq!(role_in(&fleet, "c0"), Some(Role::Run));
+}
+
+#[test]
+fn the_newer_volumes_of_a_lost_cluster_outlast_a_failover_a_restore_and_a_waiver() {
+    for mut backup in [soaking(), placed_with_old_copy()] {
+        backup.command(Command::RaiseLevel { level: roadstead_core::model::SUPPORTED_LEVEL });
+        let mut group = backup.clone();
+        silence(&mut group, "c1");
+        group.must(plan_fleet::store(plan_fleet::made(&group, Purpose::Failover { cluster: name("c1") })));
+        group.must(plan_fleet::control("p", PlanControl::FailOver { accepts_loss: true }));
+        plan_fleet::act(&mut group);
+        assert_runs_with_first_volume(&group);
+
+        for mut fleet in [restore_fleet::restore_into(&group, &backup), restore_fleet::restore(&backup)] {
+            report_after_restore(&mut fleet, "c0", Some((epoch_in(&group, "c0"), Running)));
+            fleet.must(Ask::WaiveFence { cluster: None });
+            report_after_restore(&mut fleet, "c1", Some((epoch_in(&backup, "c1"), Running)));
+            report_in(&mut fleet, "c0", Running);
+            pass(&mut fleet, 1000 * FIRST_SOAK);
+            assert_eq!([role_in(&fleet, "c0"), role_in(&fleet, "c1")], [Some(Role::Run), None], "agents delete no orphan");
+        }
+    }
 }
 
 fn has_event(fleet: &Fleet, cluster: &str, event: OldCopyEvent) -> bool {
