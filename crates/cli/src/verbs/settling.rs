@@ -357,15 +357,23 @@ pub(super) async fn until(
     let mut open: BTreeSet<String> = names.iter().cloned().collect();
     let (mut warnings, mut progress) = (Warnings::default(), Progress::default());
     let (mut clusters, mut awaits_report) = (Vec::new(), true);
+    let mut deleted = BTreeMap::new();
     while !open.is_empty() {
         if std::mem::take(&mut awaits_report) {
             // A certificate that may not list clusters relies on the tenant's status.
             clusters = client.clusters(false).await.unwrap_or_default();
         }
         let mut why = Vec::new();
-        for (name, tenant) in read_tenants(client, &open).await? {
+        let found = read_tenants(client, &open).await?;
+        let gone: Vec<_> = found.iter().filter(|(_, tenant)| tenant.is_none()).filter_map(|(name, _)| deleted.remove_entry(name)).collect();
+        if !gone.is_empty() {
+            let present = client.clusters(false).await.ok();
+            gone.iter().try_for_each(|(name, last): &(String, _)| check_removed(name, last, present.as_deref()))?;
+        }
+        for (name, tenant) in found {
             if let Some(tenant) = &tenant {
                 warnings.print_new(client, tenant).await;
+                deleted.extend(status::deletion(tenant).and_then(|_| Some((name.clone(), tenant.status.clone()?))));
             }
             let heard = tenant.as_ref().map_or(Ok(()), |tenant| check_heard(tenant, &clusters));
             awaits_report |= heard.is_err();
@@ -383,6 +391,20 @@ pub(super) async fn until(
         }
     }
     Ok(())
+}
+
+/// Checks that its agent has removed a deleted tenant which has just disappeared. `forget` and failovers drop such a tenant without a report.
+/// `last` is the tenant's last status, and `clusters` is `None` if they cannot be listed.
+fn check_removed(name: &str, last: &v1::TenantStatus, clusters: Option<&[v1::Cluster]>) -> Result<(), Failure> {
+    let Some(v1::Binding { cluster, .. }) = &last.binding else { return Ok(()) };
+    let reports = |known: &v1::Cluster| known.name == *cluster && known.status.as_ref().is_none_or(|status| !status.silent);
+    if clusters.map_or(!last.cluster_silent, |all| all.iter().any(reports)) {
+        return Ok(());
+    }
+    Err(Failure::failed(format!(
+        "tenant/{name} is no longer known, but may still run or have volumes in {cluster}, which is forgotten or silent"
+    ))
+    .hint("if that cluster still exists, an operator must delete the tenant's namespace there"))
 }
 
 /// The reasons that `--watch` has printed last, without their numbers.
@@ -447,6 +469,18 @@ pub(super) async fn read_tenants(client: &Client, names: &BTreeSet<String>) -> R
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_tenant_that_disappears_with_its_cluster_does_not_count_as_removed() {
+        let binding = Some(v1::Binding { cluster: "eu-1".to_owned(), ..Default::default() });
+        let last = v1::TenantStatus { binding, cluster_silent: true, ..Default::default() };
+        let is_removed = |name: &str, silent| {
+            let status = Some(v1::ClusterStatus { silent, ..Default::default() });
+            check_removed("acme", &last, Some(&[v1::Cluster { name: name.to_owned(), status, ..Default::default() }])).is_ok()
+        };
+        assert_eq!([is_removed("eu-1", false), is_removed("eu-1", true), is_removed("eu-2", false)], [true, false, false]);
+        assert!(check_removed("acme", &last, None).is_err());
+    }
 
     #[test]
     fn a_tenant_that_its_move_is_stopping_is_not_hibernated_yet() {

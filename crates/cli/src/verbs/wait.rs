@@ -199,6 +199,10 @@ fn cluster_state(cluster: &v1::Cluster) -> (bool, String) {
         ""
     };
     let is_ready = lack.is_empty() && !status.silent && !status.fenced && !status.no_capacity;
+    // A new cluster often stays cordoned until it has joined and was checked, so a cordon must not hold the wait up.
+    if is_ready && status.state() != v1::ClusterState::Active {
+        print_note!("warning: cluster/{} takes no new tenants at present", cluster.name);
+    }
     (is_ready, format!("cluster/{} is {}{lack}", cluster.name, status::state_column(&status)))
 }
 

@@ -58,6 +58,9 @@ pub(super) async fn status_and_wait_show_what_does_not_come_true(service: &Servi
     service.line("wait tenant homeless --for deleted").await.exits(0).says("tenant/homeless is deleted");
     service.line("wait tenant homeless").await.exits(3);
     service.line("wait cluster own-fra-1").await.exits(0).says("cluster/own-fra-1 is Active");
+    service.line("cordon own-fra-1").await.exits(0);
+    service.line("wait cluster own-fra-1").await.exits(0).says("takes no new tenants");
+    service.line("uncordon own-fra-1").await.exits(0);
     service.line("wait drain own-fra-1").await.exits(3).says("is not being drained");
 }
 
