@@ -49,7 +49,13 @@ pub async fn put(client: &Client, change: &Change, mode: ApplyOptions) -> Result
         }
         Request::ReportCapacity(report) => report_capacity(client, report).await,
         Request::PlaceTenant(request) => Ok(place_in_answer(change, send!(client, &what, placement, place_tenant, request)?.tenant)),
-        Request::UpdateTenant(request) => Ok(place_in_answer(change, send!(client, &what, placement, update_tenant, request)?.tenant)),
+        Request::UpdateTenant(request) => {
+            let answer = send!(client, &what, placement, update_tenant, request)?;
+            for warning in &answer.warnings {
+                print_note!("warning: {what}: {warning}");
+            }
+            Ok(place_in_answer(change, answer.tenant))
+        }
     }
 }
 

@@ -183,7 +183,9 @@ impl Delete {
             Kind::Class => {
                 let class: ClassRef = name.parse().map_err(|message: String| Failure::usage(message).hint(LISTS_CLASSES))?;
                 let request = v1::DeleteClassRequest { request_id, name: class.name, version: class.version, dry_run };
-                send!(client, &what, fleet, delete_class, request)?;
+                for warning in send!(client, &what, fleet, delete_class, request)?.warnings {
+                    print_note!("warning: class/{name}: {warning}");
+                }
             }
             Kind::Cluster => {
                 let request = v1::DeleteClusterRequest { request_id, name: owned, forget: false, dry_run };

@@ -189,7 +189,13 @@ impl DesiredChange {
             };
             match send!(client, &format!("change tenant/{name}"), placement, update_tenant, request).map_err(Failure::from) {
                 Err(failure) if failure.exit == Exit::Conflict && attempts < MAX_ATTEMPTS => attempts += 1,
-                answer => return Ok((answer?.tenant.unwrap_or_default(), Effect::Set)),
+                answer => {
+                    let answer = answer?;
+                    for warning in &answer.warnings {
+                        print_note!("warning: tenant/{name}: {warning}");
+                    }
+                    return Ok((answer.tenant.unwrap_or_default(), Effect::Set));
+                }
             }
         }
     }

@@ -6,6 +6,7 @@ use roadstead_api::v1;
 use roadstead_api::v1::fleet_service_server::FleetService;
 use roadstead_core::model::plan::PlanRequest;
 use roadstead_core::model::{Ask, Cluster, Kind, Name, Phase, Retry, approval};
+use roadstead_core::rules::rollout::returning_to;
 use roadstead_core::rules::spare::stocks;
 use roadstead_core::state::State;
 use roadstead_wire::check::{At, Check};
@@ -274,8 +275,10 @@ impl FleetService for Fleet {
             let name = check.name(At::Top("name"), &message.name);
             name.zip(class::version(check, At::Top("version"), &message.version))
         })?;
+        let tenants = returning_to(&*self.context.state(true).await?, &name, &version);
+        let warning = format!("`roadstead rollout undo {name}` needs this version for {tenants} tenants; apply it again before an undo");
         let revision = self.delete(&call.access, retry, Ask::DeleteClass { name, version }, call.message.dry_run).await?;
-        Ok(Response::new(v1::DeleteClassResponse { revision }))
+        Ok(Response::new(v1::DeleteClassResponse { revision, warnings: Vec::from_iter((tenants > 0).then_some(warning)) }))
     }
 
     async fn put_policy(&self, request: Request<v1::PutPolicyRequest>) -> Result<Response<v1::PutPolicyResponse>, Status> {

@@ -7,6 +7,7 @@ use roadstead_api::v1;
 use roadstead_api::v1::control_adoption_request::Action;
 use roadstead_api::v1::place_tenants_response::Acknowledgement;
 use roadstead_core::model::{AdoptionControl, Ask, Done, Kind, Name, Outcome, Retry, Revision, ShardId, TenantSpec};
+use roadstead_core::rules::rollout::wakes_failed_version;
 use roadstead_core::state::State;
 use roadstead_wire::check::{At, Check};
 use roadstead_wire::errors::{ApiError, RETRY_SOON};
@@ -71,19 +72,23 @@ pub(super) async fn update(context: &Context, call: &ChangeCall<v1::UpdateTenant
     call.access.check_spec(&spec)?;
     confine(context, &call.access, &mut spec).await?;
     check_values(context, &spec).await?;
+    let warnings = Vec::from_iter(
+        wakes_failed_version(&*context.state(false).await?, &spec)
+            .then(|| format!("it starts with version {}, which has failed; see `roadstead rollout status {}`", spec.version, spec.class)),
+    );
     let ask = Ask::UpdateTenant { spec: Box::new(spec.clone()), expected: expected.or(current) };
     let ask = context.with_confirmation(&call.access, call.message.i_know, &name, ask).await?;
     let ask = if call.message.undo_rollout { with_override(context.state(true).await?.level(), ask) } else { ask };
     if call.message.dry_run {
         let (tenant, _) = try_on_tenant(context, &call.access, ask, name).await?;
-        return Ok(v1::UpdateTenantResponse { tenant: Some(tenant) });
+        return Ok(v1::UpdateTenantResponse { tenant: Some(tenant), warnings });
     }
     let revision = context.commit(&call.access, retry, ask).await.map_err(|error| with_conflict_hint(error, expected))?;
     let tenant = match tenant_at(context, &spec, revision).await {
         Some(tenant) => tenant,
         None => current_tenant(context, &name).await?,
     };
-    Ok(v1::UpdateTenantResponse { tenant: Some(tenant) })
+    Ok(v1::UpdateTenantResponse { tenant: Some(tenant), warnings })
 }
 
 pub(super) async fn release(context: &Context, call: &ChangeCall<v1::ReleaseTenantRequest>) -> Result<v1::ReleaseTenantResponse, ApiError> {

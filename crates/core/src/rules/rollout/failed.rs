@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::health::runs_well;
 use super::{Progress, has_trouble};
 use crate::model::rollout::{FailedVersion, MemberStatus, Rollout, RolloutState};
-use crate::model::{Desired, EventKind, FeatureLevel, Millis, Name, Phase, SpecChange, Tenant, TroubleKind};
+use crate::model::{Desired, EventKind, FeatureLevel, Millis, Name, Phase, SpecChange, Tenant, TenantSpec, TroubleKind};
 use crate::state::State;
 
 impl FailedVersion {
@@ -42,6 +42,13 @@ pub fn has_failed(state: &State, class: &Name, version: &str) -> bool {
     };
     state.failed_version(class, version).is_some()
         || state.rollout_of(class.as_str()).is_some_and(|latest| latest.version == version && shows_failure(latest))
+}
+
+/// Whether an update to `spec` starts a hibernated tenant with a failed version.
+#[must_use]
+pub fn wakes_failed_version(state: &State, spec: &TenantSpec) -> bool {
+    let is_stopped = state.tenant(spec.name.as_str()).is_some_and(|tenant| tenant.spec.desired != Desired::Running);
+    is_stopped && spec.desired == Desired::Running && has_failed(state, &spec.class, &spec.version)
 }
 
 /// The number of members of an aborted roll-out that have got a trouble with its version. The leader no longer judges these members.

@@ -27,12 +27,12 @@ mod next;
 pub(crate) use backups::{Prepared, prepared};
 pub use backups::{awaited_backup, skip_without_backups};
 pub use evidence::{Evidence, evidence};
-pub use failed::{all_troubled_with, has_failed, left_by_undo, troubled_after_undo, troubled_canary, troubled_with};
+pub use failed::{all_troubled_with, has_failed, left_by_undo, troubled_after_undo, troubled_canary, troubled_with, wakes_failed_version};
 pub use health::is_stopped_by_move;
 pub use next::{Delay, MAX_CHANGING_PER_CLUSTER, delay, move_wait};
 pub use progress::{Counts, Progress};
 pub use restored::{Diverged, diverged_from, left_by_restore};
-pub use select::{MAX_LISTED, MAX_MEMBERS, select, select_undo, select_with_retry};
+pub use select::{MAX_LISTED, MAX_MEMBERS, returning_to, select, select_undo, select_with_retry};
 pub use unstarted::{awaited_start, never_started};
 pub use versions::later_versions;
 

@@ -103,15 +103,8 @@ pub fn select_with_retry(
 /// version, or that an earlier failed version has broken. An undo has one cohort, and does not stop for failures. `refusal` is the same as
 /// for [`select()`].
 pub fn select_undo(state: &State, rollout: &Rollout, refusal: impl FnMut(&TenantSpec) -> Option<String>) -> Start {
-    let changed = state.all_rolled_out().filter_map(|(id, _)| state.tenant_by_id(id));
-    let returning = changed.filter_map(|tenant| Some((return_version(state, &tenant)?, tenant)));
-    let has_version = |tenant: &Tenant| {
-        tenant.spec.class == rollout.class
-            && (tenant.spec.version == rollout.version || is_broken(state, tenant))
-            && !tenant.phase.is_deleted()
-    };
     let mut selection = Selection::new(state, refusal);
-    for (previous, tenant) in returning.filter(|(_, tenant)| has_version(tenant)).take(MAX_MEMBERS) {
+    for (previous, tenant) in returning(state, rollout).take(MAX_MEMBERS) {
         selection.add(&tenant, previous, 0);
     }
     let options = RolloutOptions {
@@ -121,6 +114,20 @@ pub fn select_undo(state: &State, rollout: &Rollout, refusal: impl FnMut(&Tenant
         ..RolloutOptions::default()
     };
     Start { class: rollout.class.clone(), version: rollout.version.clone(), is_undo: true, options, members: selection.members }
+}
+
+/// The tenants that an undo of `rollout` returns, each with the version that it gets.
+fn returning<'a>(state: &'a State, rollout: &'a Rollout) -> impl Iterator<Item = (&'a str, Tenant)> {
+    let has_version = move |tenant: &Tenant| tenant.spec.version == rollout.version || is_broken(state, tenant);
+    let changed = state.all_rolled_out().filter_map(|(id, _)| state.tenant_by_id(id));
+    let own = changed.filter(move |tenant| tenant.spec.class == rollout.class && has_version(tenant) && !tenant.phase.is_deleted());
+    own.filter_map(|tenant| Some((return_version(state, &tenant)?, tenant)))
+}
+
+/// The number of tenants that an undo of their class's latest roll-out would return to `version`.
+#[must_use]
+pub fn returning_to(state: &State, class: &Name, version: &str) -> usize {
+    state.rollout_of(class.as_str()).map_or(0, |latest| returning(state, latest).filter(|(previous, _)| *previous == version).count())
 }
 
 /// Rejects an owner or a label that no tenant of the class has. After such a typing error, the next cohort would begin without canaries.

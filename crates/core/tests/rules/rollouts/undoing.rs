@@ -1,5 +1,8 @@
 //! Undoing a roll-out: on purpose, and by mistake with an outdated document.
 
+use roadstead_core::model::Desired;
+use roadstead_core::rules::rollout::{returning_to, wakes_failed_version};
+
 use super::*;
 
 fn set_version(fleet: &Fleet, tenant: &str, version: &str) -> Ask {
@@ -154,4 +157,25 @@ fn a_tenant_that_fails_in_an_undo_stays_listed_when_it_is_deleted() {
     report_ready(&mut fleet, "t1", "1");
     pass(&mut fleet, 1);
     assert_eq!((counts(&fleet).failed, state(&fleet)), (1, RolloutState::Done));
+}
+
+#[test]
+fn an_undo_needs_only_the_version_that_was_replaced_last() {
+    let mut fleet = fleet_of(2);
+    roll_out(&mut fleet, "2", "100%");
+    roll_out(&mut fleet, "3", "100%");
+    assert_eq!(["1", "2", "3"].map(|version| returning_to(&fleet.state, &name("shop"), version)), [0, 2, 0]);
+}
+
+#[test]
+fn a_hibernated_tenant_would_wake_with_a_failed_version_until_the_undo() {
+    let mut fleet = fleet_of(2);
+    fleet.must(edit(&fleet, "t1", |spec| spec.desired = Desired::Hibernated));
+    let is_risky = |fleet: &Fleet| wakes_failed_version(&fleet.state, &TenantSpec { desired: Desired::Running, ..fleet.tenant("t1").spec });
+    start(&mut fleet, "2", cohorts("100%"));
+    assert!(!is_risky(&fleet));
+    block(&mut fleet, "t0");
+    assert!(is_risky(&fleet));
+    undo(&mut fleet);
+    assert!(!is_risky(&fleet));
 }
