@@ -3,7 +3,9 @@
 use roadstead_core::model::migration::{Control, Migration, OldCopy, Stage};
 use roadstead_core::model::{Ask, Millis, Name, Phase, Tenant, TenantId};
 use roadstead_core::reconcile::ORPHAN_IN_TARGET;
-use roadstead_core::rules::migration::{Missing, OldCopyWait, Waits, abort_loses_data, abort_time, next_step, old_copy_wait};
+use roadstead_core::rules::migration::{
+    Missing, OldCopyWait, Waits, abort_loses_data, abort_time, needs_way_back, next_step, old_copy_wait,
+};
 use roadstead_core::state::State;
 
 use super::World;
@@ -123,7 +125,8 @@ impl World {
                     return None;
                 }
             };
-            let accepts_loss = control == Control::Abort && abort_loses_data(&state, &tenant);
+            let accepts_loss = control == Control::Abort && abort_loses_data(&state, &tenant)
+                || control == Control::EndSoak && needs_way_back(&state, &tenant);
             let ask = Ask::ControlMigration { name: tenant.spec.name, control };
             Some(if accepts_loss { Ask::AcceptLoss(Box::new(ask)) } else { ask })
         });

@@ -7,7 +7,7 @@
 //!
 //! - The leader's view: `working_copy`, `follow` (after each entry), `contacts`.
 //! - Requests: `request` (one function for each kind of request), `admission` (headroom for a failure), `reports` (requests of agents),
-//!   `holds` (reservations of proposals in flight).
+//!   `holds` (reservations of proposals in flight), `confirmations` (risky requests).
 //! - Tenants that wait for room: `waiting`, `place_waiting`, `refused`. Tenants that are started in advance: `spare_room`, `spares`.
 //! - Which moves begin: `moves` (indexes), `move_counts` (limits on concurrent moves), `target`, `timely` (targets whose windows overlap),
 //!   `pass`, `begin`, `queue_report`, `group` (tenants that must stay together), `drain`, `bandwidth` (rates of copies), `move_forecast`
@@ -22,6 +22,7 @@ mod follow;
 mod contacts;
 
 mod request;
+mod confirmations;
 mod admission;
 mod reports;
 mod holds;
@@ -55,6 +56,7 @@ pub mod planning;
 
 pub use admission::{explain_admission, headroom_to_keep};
 pub use clean_up::report_interval;
+pub use confirmations::control_warnings;
 pub use contacts::Contacts;
 pub use drain::{DrainForecast, Stuck, closed_windows_of_drain, forecast_drain, plans_before_drain};
 pub use move_counts::LimitReached;

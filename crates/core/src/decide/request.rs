@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::confirmations::{check_keeps_cordon, check_unconfirmed};
 use super::working_copy::{Counted, Decided};
 use super::{Decision, WorkingCopy, admission, capacity, reports};
 use crate::model::backup::BackupCommand;
@@ -60,6 +61,7 @@ impl WorkingCopy {
                 if !*purge && !accepts_loss {
                     check_stop(state, &tenant)?;
                     check_abort(state, &tenant)?;
+                    check_unconfirmed(state, &tenant, Control::Abort)?;
                 }
                 Command::ReleaseTenant { name: name.clone(), purge: *purge, expected: *expected }
             }
@@ -68,6 +70,7 @@ impl WorkingCopy {
             Ask::AdoptTenant { spec, cluster, shard } => return self.adopt(state, spec, cluster, *shard),
             Ask::PutCluster { spec, expected } => {
                 rules::check_cluster_spec(state, spec)?;
+                check_keeps_cordon(state, spec)?;
                 Command::PutCluster { spec: spec.clone(), expected: *expected }
             }
             Ask::CordonCluster { name, cordoned } => {
@@ -121,6 +124,9 @@ impl WorkingCopy {
                 }
                 if !check_queue_control(state, &tenant, *control)? && !finishes_only_old_copies(state, &tenant, *control, accepts_loss)? {
                     check_control(state, &tenant, *control, accepts_loss)?;
+                    if !accepts_loss {
+                        check_unconfirmed(state, &tenant, *control)?;
+                    }
                 }
                 Command::ControlMigration { name: name.clone(), control: *control, accepts_loss }
             }

@@ -80,7 +80,7 @@ fn the_soak_time_ends_when_the_tenant_is_ready_or_an_operator_ends_it() {
     assert_eq!(pass(&mut fleet, 601), Stage::Cleanup);
 
     let mut fleet = restarted(false);
-    fleet.must(Ask::ControlMigration { name: name("a"), control: Control::EndSoak });
+    fleet.must(Ask::AcceptLoss(Box::new(control(Control::EndSoak))));
     assert_eq!(pass(&mut fleet, 601), Stage::Cleanup);
 }
 
@@ -224,4 +224,14 @@ fn a_tenant_that_is_hibernated_while_it_starts_keeps_its_old_volumes() {
     desire(&mut fleet, Desired::Hibernated);
     observe(&mut fleet, Side::Target, Stopped);
     assert_eq!((pass(&mut fleet, 1), pass(&mut fleet, 3600)), (Stage::Soak, Stage::Soak));
+}
+
+#[test]
+fn the_way_back_of_a_tenant_that_fails_in_its_target_is_not_deleted_without_a_confirmation() {
+    for mut fleet in [restarted(false), at_stage(Stage::Soak)] {
+        report_waiting(&mut fleet);
+        assert!(fleet.refused(control(Control::EndSoak)).to_string().contains("it is not ready in its target"));
+        report_ready(&mut fleet, Side::Target);
+        fleet.must(control(Control::EndSoak));
+    }
 }

@@ -1,9 +1,10 @@
 //! What operators can and cannot change while a tenant moves.
 
+use roadstead_core::decide::control_warnings;
 use roadstead_core::model::ObservedPhase::{Running, Stopped};
 use roadstead_core::model::migration::{Control, MoveOptions, MoverState, ObservedMover, Side, Stage};
 use roadstead_core::model::{Ask, Command, Constraints, Observation, ObservedFacts, Role, TenantSpec, TroubleKind, Window};
-use roadstead_core::rules::migration::{Waits, next_step};
+use roadstead_core::rules::migration::{Waits, is_migration_in_trouble, next_step};
 
 use super::moving_fleet::*;
 use crate::common::*;
@@ -239,4 +240,39 @@ fn a_move_names_its_window_also_during_a_further_round() {
         report_mover(&mut fleet, side, round(number, false, 7, 500));
     }
     assert!(matches!(next_step(&fleet.state, &fleet.tenant("a"), fleet.time), Some(Err(Waits::Window { .. }))));
+}
+
+#[test]
+fn a_return_that_copies_a_volume_which_is_being_deleted_is_aborted_only_with_a_confirmation() {
+    for stage in [Stage::PreCopy, Stage::FinalCopy] {
+        let mut fleet = at_stage(Stage::Soak);
+        fleet.must(control(Control::Back));
+        advance_to(&mut fleet, stage);
+        fleet.report_facts("a", &[], Some((TroubleKind::VolumeDeleting, "data")));
+        for ask in [control(Control::Abort), Ask::ReleaseTenant { name: name("a"), purge: false, expected: None }] {
+            assert!(fleet.refused(ask).to_string().contains("--i-know"));
+        }
+        fleet.must(confirmed(control(Control::Abort)));
+    }
+}
+
+#[test]
+fn a_held_move_is_in_trouble_while_either_cluster_is_silent() {
+    for side in [Side::Source, Side::Target] {
+        let mut fleet = moving_fleet(MoveOptions { hold: true, ..OPTIONS });
+        advance_to(&mut fleet, Stage::PreCopy);
+        complete_round(&mut fleet);
+        assert!(!is_migration_in_trouble(&fleet.state, &fleet.tenant("a"), fleet.time));
+        fleet.command(Command::MarkSilent { cluster: moving(&fleet).binding(side).cluster });
+        assert!(is_migration_in_trouble(&fleet.state, &fleet.tenant("a"), fleet.time));
+    }
+}
+
+#[test]
+fn a_switch_warns_of_the_tenants_trouble() {
+    let mut fleet = at_stage(Stage::PreCopy);
+    let warnings = |fleet: &Fleet| control_warnings(&fleet.state, &fleet.tenant("a"), Control::Switch).concat();
+    assert_eq!(warnings(&fleet), "");
+    fleet.report_facts("a", &[], Some((TroubleKind::Waits, "pod db-0 keeps restarting")));
+    assert!(warnings(&fleet).ends_with("pod db-0 keeps restarting"));
 }

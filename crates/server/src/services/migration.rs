@@ -5,16 +5,16 @@ use std::sync::Arc;
 
 use roadstead_api::v1;
 use roadstead_api::v1::migration_service_server::MigrationService;
+use roadstead_core::decide::control_warnings;
 use roadstead_core::decide::{
     DrainForecast, QueueReport, QueuedBecause, Stuck, closed_windows_of_drain, forecast_drain, plan_rebalance, plans_before_drain,
 };
 use roadstead_core::model::drain::DrainOrder;
 use roadstead_core::model::group::GroupRequest;
-use roadstead_core::model::migration::{Control, MoveOptions};
+use roadstead_core::model::migration::MoveOptions;
 use roadstead_core::model::shared_storage::{StorageAsk, Way};
 use roadstead_core::model::{Ask, ClusterId, FeatureLevel, Kind, Name, Tenant, TenantId, Timestamp, place_in};
 use roadstead_core::rules::maintenance::Closed;
-use roadstead_core::rules::migration::return_warnings;
 use roadstead_core::rules::shared_storage::drain_way;
 use roadstead_core::state::State;
 use roadstead_wire::check::{At, Check};
@@ -235,8 +235,7 @@ impl MigrationService for Migrations {
             Some((name?, control?))
         })?;
         let state = self.context.state(true).await?;
-        let returning = state.tenant(name.as_str()).filter(|_| matches!(control, Control::Back | Control::Revert));
-        let warnings = returning.map(|tenant| return_warnings(&state, &tenant, control == Control::Back)).unwrap_or_default();
+        let warnings = state.tenant(name.as_str()).map(|tenant| control_warnings(&state, &tenant, control)).unwrap_or_default();
         let ask = Ask::ControlMigration { name: name.clone(), control };
         let ask = self.context.with_confirmation(&call.access, call.message.i_know, &name, ask).await?;
         self.context.submit(&call.access.caller().principal, Some(retry), ask).await?;

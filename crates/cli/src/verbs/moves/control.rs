@@ -106,7 +106,7 @@ pub enum MigrationVerb {
   roadstead migration finish acme globex
   roadstead migration finish acme --wait   # until the volumes are deleted")]
     Finish {
-        /// Finish even if the old volumes may still have data that the tenant has lost.
+        /// Finish even if the tenant is not ready, or has lost data that the old volumes may have.
         #[arg(long)]
         i_know: bool,
         #[command(flatten)]

@@ -69,6 +69,12 @@ pub(crate) fn has_failed_start(state: &State, tenant: &Tenant) -> bool {
     is_unready(state, tenant) && starting(state, tenant).is_some()
 }
 
+/// Whether a switched tenant should run, is not ready, and could still return to its source.
+#[must_use]
+pub fn needs_way_back(state: &State, tenant: &Tenant) -> bool {
+    tenant.spec.desired == Desired::Running && is_unready(state, tenant) && with_way_back(state, tenant).is_some()
+}
+
 /// Whether a tenant has been `Blocked` for [`BLOCKED_FOR`] since its switch. Only an operator would end that, so it need not use up its time to
 /// become ready.
 pub(super) fn is_start_blocked(state: &State, tenant: &Tenant, now: Timestamp) -> bool {

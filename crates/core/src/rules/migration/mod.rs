@@ -41,6 +41,7 @@ pub use entries::loss_in;
 pub use evidence::{Missing, check};
 pub use findings::differences;
 pub use last_copy::{abort_loses_data, detached_loss};
+pub use late_start::needs_way_back;
 pub use next::{Situation, next};
 pub use next_step::{abort_time, is_migration_in_trouble, next_step};
 pub use old_copy::{OldCopyWait, old_copy_wait, old_volumes};
