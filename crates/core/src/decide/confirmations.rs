@@ -2,8 +2,7 @@
 //! no feature level, and their texts may change.
 
 use crate::model::migration::{Control, Stage};
-use crate::model::plan::Purpose;
-use crate::model::{ClusterSpec, Kind, Phase, Rejection, Tenant, TroubleKind, in_use};
+use crate::model::{Kind, Phase, Rejection, Tenant, TroubleKind, in_use};
 use crate::rules::migration::{needs_way_back, return_warnings};
 use crate::state::State;
 
@@ -39,17 +38,4 @@ fn rescues_volume(state: &State, tenant: &Tenant) -> bool {
     let has_old_volumes = moving.is_return || tenant.old_copies.iter().any(|copy| copy.binding.cluster == moving.target.cluster);
     let is_deleting = state.trouble_of(tenant.id).is_some_and(|trouble| trouble.kind == TroubleKind::VolumeDeleting);
     moving.stage <= Stage::FinalCopy && has_old_volumes && is_deleting
-}
-
-/// Refuses a spec that lifts the cordon of an upgrade. Pipelines apply a cluster's document without knowing of the upgrade.
-pub(super) fn check_keeps_cordon(state: &State, spec: &ClusterSpec) -> Result<(), Rejection> {
-    let name = &spec.name;
-    let owner = state.plans().find(|(stored, run)| {
-        let is_upgrade = matches!(&stored.plan.purpose, Purpose::Upgrade { cluster, .. } if cluster == name);
-        is_upgrade && run.has_cordoned && run.state.is_active()
-    });
-    let Some((stored, _)) = owner.filter(|_| !spec.cordoned) else { return Ok(()) };
-    let plan = &stored.plan.name;
-    let problem = format!("plan {plan} has cordoned it for an upgrade; leave out `cordoned`, or run `roadstead uncordon {name}` first");
-    Err(in_use(Kind::Cluster, name.as_str(), problem))
 }

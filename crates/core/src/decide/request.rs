@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::confirmations::{check_keeps_cordon, check_unconfirmed};
+use super::confirmations::check_unconfirmed;
 use super::working_copy::{Counted, Decided};
 use super::{Decision, WorkingCopy, admission, capacity, reports};
 use crate::model::backup::BackupCommand;
@@ -70,7 +70,6 @@ impl WorkingCopy {
             Ask::AdoptTenant { spec, cluster, shard } => return self.adopt(state, spec, cluster, *shard),
             Ask::PutCluster { spec, expected } => {
                 rules::check_cluster_spec(state, spec)?;
-                check_keeps_cordon(state, spec)?;
                 Command::PutCluster { spec: spec.clone(), expected: *expected }
             }
             Ask::CordonCluster { name, cordoned } => {

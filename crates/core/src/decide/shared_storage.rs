@@ -1,6 +1,5 @@
 //! Turns requests about shared storage into commands.
 
-use super::confirmations::check_keeps_cordon;
 use super::working_copy::Decided;
 use super::{Decision, WorkingCopy};
 use crate::model::shared_storage::{Chosen, ObservedVolumes, StorageAsk, StorageCommand, Way};
@@ -17,7 +16,6 @@ impl WorkingCopy {
         let command = match ask {
             StorageAsk::PutCluster { spec, storage, expected } => {
                 rules::check_cluster_spec(state, spec)?;
-                check_keeps_cordon(state, spec)?;
                 check_storage(state, storage)?;
                 StorageCommand::PutCluster { spec: spec.clone(), storage: storage.clone(), expected: *expected }
             }

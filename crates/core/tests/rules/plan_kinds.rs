@@ -227,22 +227,10 @@ fn an_upgrade_in_place_warns_the_tenants_and_pauses_placement_until_the_cluster_
 }
 
 #[test]
-fn a_document_does_not_lift_the_cordon_of_an_upgrade() {
-    let declare = |cordoned| Ask::PutCluster { spec: Box::new(ClusterSpec { cordoned, ..cluster("c0", 10) }), expected: None };
-    let mut fleet = fleet_with(&[("a", "c0")]);
-    let plan = made(&fleet, upgrade("c0", true));
-    apply(&mut fleet, plan);
-    fleet.must(declare(true));
-    assert!(fleet.refused(declare(false)).to_string().contains("roadstead uncordon c0"));
-    fleet.must(Ask::CordonCluster { name: name("c0"), cordoned: false });
-    fleet.must(declare(false));
-}
-
-#[test]
 fn a_plan_does_not_lift_a_cordon_that_an_operator_has_set_meanwhile() {
     let cordon = |cordoned| Ask::CordonCluster { name: name("c0"), cordoned };
     let declare = |cordoned| Ask::PutCluster { spec: Box::new(ClusterSpec { cordoned, ..cluster("c0", 10) }), expected: None };
-    for requests in [vec![cordon(true)], vec![cordon(false), cordon(true)], vec![cordon(false), declare(true)]] {
+    for requests in [vec![cordon(true)], vec![cordon(false), cordon(true)], vec![declare(false), declare(true)]] {
         let mut done = fleet_with(&[("a", "c0")]);
         let plan = made(&done, upgrade("c0", true));
         apply(&mut done, plan);
