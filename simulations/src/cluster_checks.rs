@@ -9,7 +9,7 @@ use roadstead_core::model::backup::RestoreStage;
 use roadstead_core::model::intent::ClusterIntent;
 use roadstead_core::model::migration::{Moving, Stage};
 use roadstead_core::model::{
-    Desired, Epoch, FeatureLevel, Incarnation, Name, Phase, Revision, Role, Tenant, TenantId, Timestamp, TroubleKind, UNFINISHED_COPY,
+    Desired, Epoch, FeatureLevel, Incarnation, Name, Phase, Revision, Role, Tenant, TenantId, Timestamp, TroubleCause, TroubleKind,
     VolumeUid, place_in,
 };
 use roadstead_core::reconcile::{Limits, TenantSeen, undone_class_change};
@@ -457,8 +457,9 @@ fn tenant_unsettled(state: &State, tenant: &Tenant, namespace: Option<&Namespace
         return None;
     }
     // The unfinished copy is all that is left of the tenant's data, so only an operator deletes it.
-    let why = state.trouble_of(tenant.id).map(|trouble| trouble.why.as_str());
-    if why == Some(UNFINISHED_COPY) && namespace.is_some_and(|namespace| namespace.receiving && namespace.pods == Pods::None) {
+    let cause = state.trouble_of(tenant.id).and_then(|trouble| trouble.cause());
+    if cause == Some(TroubleCause::UnfinishedCopy) && namespace.is_some_and(|namespace| namespace.receiving && namespace.pods == Pods::None)
+    {
         return None;
     }
     let pods = namespace.map_or(Pods::None, |namespace| namespace.pods);

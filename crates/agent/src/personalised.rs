@@ -91,9 +91,9 @@ impl<P> Attempts<P> {
 
     /// Adds to an observation why the open command has not succeeded. While a command `runs` or pauses, the tenant waits like one that is
     /// not ready. With one action after the other, the engine would never report the tenant, nor back it up.
-    pub(crate) fn explain(&self, runs: bool, seen: &mut TenantSeen) {
-        let Some(open) = seen.open_command.take() else { return };
-        let is_open = |command: &Exec| not_succeeded(command) == open;
+    pub(crate) fn explain(&self, open: &Exec, runs: bool, seen: &mut TenantSeen) {
+        let is_open = |command: &Exec| command == open;
+        let open = not_succeeded(open);
         let running = self.running.as_ref().map(|(command, _)| command);
         let why = match (running.filter(|command| !is_open(command)), self.failure.as_ref().filter(|it| is_open(&it.command))) {
             (Some(old), _) => format!("{open}; it waits for `{}`, and if that hangs, restart {}", old.run.join(" "), old.target),
@@ -119,8 +119,8 @@ mod tests {
     /// What the tenant waits for; `None` if its open command should start.
     fn waits(attempts: &Attempts<()>, open: &Exec) -> Option<String> {
         let parts = [(Part::Workloads, PartSeen::Ready)].into();
-        let mut seen = TenantSeen { open_command: Some(not_succeeded(open)), parts, ..TenantSeen::default() };
-        attempts.explain(attempts.running.is_some(), &mut seen);
+        let mut seen = TenantSeen { parts, ..TenantSeen::default() };
+        attempts.explain(open, attempts.running.is_some(), &mut seen);
         if let PartSeen::Waits(why) = &seen.parts[&Part::Workloads] { Some(why.clone()) } else { None }
     }
 
@@ -133,6 +133,14 @@ mod tests {
         assert_eq!((waits(&attempts, &old).as_deref(), waits(&attempts, &new)), (Some("exit code 1; it is repeated"), None));
         assert_eq!(attempts.ended(&new, Some("exit code 2".to_owned())), Some(PAUSES.0));
         assert_eq!((attempts.ended(&new, None), attempts.paused()), (None, None));
+    }
+
+    #[test]
+    fn commands_that_are_shown_alike_do_not_share_a_pause() {
+        let (mut attempts, split) = (Attempts::default(), Exec { run: ["set-url", "a", "b"].map(str::to_owned).into(), ..command("") });
+        attempts.ended(&command("a b"), Some("exit code 1".to_owned()));
+        attempts.failure.as_mut().unwrap().pause = Duration::MAX;
+        assert_eq!(waits(&attempts, &split), None);
     }
 
     #[test]

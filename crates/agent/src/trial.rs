@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use kube::client::Body;
+use roadstead_core::model::ENTRY_ANSWERS;
 use roadstead_mover::{Meeting, VolumePath, meet, unstorable_kinds};
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
@@ -119,7 +120,7 @@ async fn request(scheme: &str, address: &str, hostname: &str, roots: Option<Vec<
     (config.connect_timeout, config.default_retry) = (Some(ATTEMPT_TIMEOUT / 3), false);
     let (client, request) = (kube::Client::try_from(config)?, Request::get("/").header("host", hostname).body(Body::empty())?);
     let answer = client.send(request).await.map_err(|error| first_cause(&error))?;
-    if answer.headers().contains_key(HEADER) { Ok(()) } else { Err(format!("the entry itself answers {}", answer.status()).into()) }
+    if answer.headers().contains_key(HEADER) { Ok(()) } else { Err(format!("{ENTRY_ANSWERS} {}", answer.status()).into()) }
 }
 
 fn first_cause(error: &(dyn Error + 'static)) -> String {

@@ -39,6 +39,8 @@ pub struct Problem {
     pub field: String,
     /// What is wrong.
     pub message: String,
+    /// Whether the field refers to a pool that does not exist.
+    names_unknown_pool: bool,
 }
 
 impl fmt::Display for Problem {
@@ -73,14 +75,11 @@ impl fmt::Display for BadInput {
     }
 }
 
-/// Beginning of the message about an unknown pool.
-const NO_POOL: &str = "unknown pool";
-
 impl BadInput {
     /// Whether a document refers to an unknown pool.
     #[must_use]
     pub fn names_unknown_pool(&self) -> bool {
-        self.0.iter().any(|problem| problem.message.starts_with(NO_POOL))
+        self.0.iter().any(|problem| problem.names_unknown_pool)
     }
 }
 
@@ -107,7 +106,13 @@ impl Loaded {
     /// Creates a problem with a field of this document.
     #[must_use]
     pub fn problem(&self, field: &str, message: impl Into<String>) -> Problem {
-        Problem { file: self.file.clone(), place: Some(self.node.place_of(field)), field: field.to_owned(), message: message.into() }
+        Problem {
+            file: self.file.clone(),
+            place: Some(self.node.place_of(field)),
+            field: field.to_owned(),
+            message: message.into(),
+            names_unknown_pool: false,
+        }
     }
 }
 
@@ -139,7 +144,13 @@ pub fn load(inputs: &[PathBuf], check_join: CheckJoin) -> Result<Vec<Loaded>, Ba
     }
     if loaded.is_empty() && problems.is_empty() {
         let file = inputs.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(", ");
-        problems.push(Problem { file, place: None, field: String::new(), message: "has no document".to_owned() });
+        problems.push(Problem {
+            file,
+            place: None,
+            field: String::new(),
+            message: "has no document".to_owned(),
+            names_unknown_pool: false,
+        });
     }
     finish(loaded, problems)
 }
@@ -173,12 +184,18 @@ struct Source {
 
 impl Source {
     fn problem(&self, place: Option<Place>, field: impl Into<String>, message: impl Into<String>) -> Problem {
-        Problem { file: self.file.clone(), place, field: field.into(), message: message.into() }
+        Problem { file: self.file.clone(), place, field: field.into(), message: message.into(), names_unknown_pool: false }
     }
 }
 
 fn sources(input: &Path) -> Result<Vec<Source>, Problem> {
-    let problem = |path: &Path, message: String| Problem { file: path.display().to_string(), place: None, field: String::new(), message };
+    let problem = |path: &Path, message: String| Problem {
+        file: path.display().to_string(),
+        place: None,
+        field: String::new(),
+        message,
+        names_unknown_pool: false,
+    };
     if input == Path::new("-") {
         let mut bytes = Vec::new();
         let read = std::io::stdin().lock().take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes);
@@ -399,9 +416,10 @@ pub fn check_references(loaded: &[Loaded], known: &Known) -> Result<(), BadInput
     let mut problems = Vec::new();
     for item in loaded {
         let missing = |field: &str, what: String| item.problem(field, format!("{what}: it is neither in this input nor on the server"));
+        let no_pool = |field: &str, name: &str| Problem { names_unknown_pool: true, ..missing(field, format!("unknown pool `{name}`")) };
         match &item.document.spec {
             Spec::Cluster(cluster) if !pool(&cluster.pool.0) => {
-                problems.push(missing("spec.pool", format!("{NO_POOL} `{}`", cluster.pool)));
+                problems.push(no_pool("spec.pool", &cluster.pool.0));
             }
             Spec::Tenant(tenant) => {
                 let class = tenant.class.parse::<ClassRef>().ok();
@@ -413,7 +431,7 @@ pub fn check_references(loaded: &[Loaded], known: &Known) -> Result<(), BadInput
                     problems.push(missing("spec.class", format!("unknown class `{class}`")));
                 }
                 if let Some(name) = tenant.constraints.pool.as_ref().filter(|name| !pool(&name.0)) {
-                    problems.push(missing("spec.constraints.pool", format!("{NO_POOL} `{name}`")));
+                    problems.push(no_pool("spec.constraints.pool", &name.0));
                 }
                 let cluster = |name: &str| here.clusters.contains(name) || known.clusters.contains(name);
                 if let Some(name) = tenant.constraints.cluster.as_ref().filter(|name| !cluster(&name.0)) {
@@ -432,7 +450,8 @@ mod tests {
 
     #[test]
     fn a_problem_stays_in_one_line() {
-        let problem = Problem { file: "-".to_owned(), place: None, field: "a\nb".to_owned(), message: "c\nd".to_owned() };
+        let problem =
+            Problem { file: "-".to_owned(), place: None, field: "a\nb".to_owned(), message: "c\nd".to_owned(), names_unknown_pool: false };
         assert_eq!(problem.to_string(), r"-: a\u000ab: c\u000ad");
     }
 }

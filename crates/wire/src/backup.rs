@@ -8,15 +8,12 @@ use roadstead_core::model::backup::{
 };
 use roadstead_core::model::limits::MAX_LABEL_LEN;
 use roadstead_core::model::secret::{PublicKey, Sealed};
-use roadstead_core::model::{Ask, MAX_VERSION_LEN, Millis, Name, Shape, Timestamp};
+use roadstead_core::model::{Ask, MAX_VERSION_LEN, Millis, Name, RestoreFailure, Shape, Timestamp};
 use roadstead_core::rules::backup::{continues_since, key_of};
 use roadstead_seal::repository::{key_text, parse_key};
 
 use crate::check::{At, Check};
 use crate::values::{wire_duration, wire_revision, wire_timestamp};
-
-/// The start of a failover's note on backups.
-pub const HAVE_BACKUPS: &str = "tenants that get their backups and secrets only with --restore";
 
 /// The shortest and the longest time between two backups.
 const EVERY: (Millis, Millis) = (Millis::from_secs(60), Millis::from_secs(366 * 24 * 3600));
@@ -209,6 +206,12 @@ pub(crate) fn wire_status(record: &Backups, locked_out: &[PublicKey]) -> v1::Bac
             backup: Some(wire_point(&it.point)),
             stage: number(&STAGES, it.stage),
             error: it.error.clone(),
+            cause: i32::from(match RestoreFailure::of(&it.error) {
+                None => v1::restore::Cause::Unspecified,
+                Some(RestoreFailure::DidNotStop) => v1::restore::Cause::DidNotStop,
+                Some(RestoreFailure::CannotSave) => v1::restore::Cause::CannotSave,
+                Some(RestoreFailure::NotSaved) => v1::restore::Cause::NotSaved,
+            }),
         }),
         verified: record.extras.verified.clone().map(wire_verification),
         erasure: record.extras.erasure.clone().map(wire_erasure),

@@ -10,7 +10,7 @@ use roadstead_core::model::migration::Stage;
 use roadstead_core::model::plan::{
     MAX_STAYING, MAX_TEXT_BYTES, Move, MoveState, Outlook, Plan, PlanControl, Purpose, Run, RunState, Staying, StoredPlan,
 };
-use roadstead_core::model::{Phase, ShardId, Timestamp, TroubleKind, one_line};
+use roadstead_core::model::{Phase, ShardId, StayCause, Timestamp, TroubleKind, one_line};
 use roadstead_core::rules::headroom::Loss;
 use roadstead_core::rules::maintenance::Schedule;
 use roadstead_core::rules::plan::{Remaining, awaited_departure, explain_upgrade, left_by_failover, remaining};
@@ -211,7 +211,12 @@ fn with_lists(state: &State, plan: &Plan, mut head: v1::Plan) -> v1::Plan {
 }
 
 fn wire_staying(stays: &Staying) -> v1::StayingTenant {
-    v1::StayingTenant { tenant: stays.tenant.to_string(), why: stays.why.clone(), bytes: stays.bytes }
+    let cause = match StayCause::of(&stays.why) {
+        None => v1::staying_tenant::Cause::Unspecified,
+        Some(StayCause::RunsElsewhere) => v1::staying_tenant::Cause::RunsElsewhere,
+        Some(StayCause::StartsWithCopy) => v1::staying_tenant::Cause::StartsWithCopy,
+    };
+    v1::StayingTenant { tenant: stays.tenant.to_string(), why: stays.why.clone(), bytes: stays.bytes, cause: cause.into() }
 }
 
 fn wire_outlook(outlook: &Outlook) -> v1::PlanCluster {

@@ -1,7 +1,7 @@
 //! Handles callers' events: callers begin tasks, send attempts, time out, and receive replies.
 
 use roadstead_consensus::interface::{Answer, Input, Ticket};
-use roadstead_core::model::{Ask, Done, FeatureLevel, Outcome, Principal, Request, Revision};
+use roadstead_core::model::{Ask, Done, FeatureLevel, Outcome, Principal, Request, Revision, is_member_change_done};
 use roadstead_core::state::snapshot;
 
 use super::events::{Attempt, CallerEvent, Event, MachineEvent};
@@ -189,7 +189,7 @@ impl World {
             Reply::Answer(Answer::Unknown | Answer::Overloaded { .. }, _) => self.retry_soon(number, serial, attempt),
             Reply::Answer(Answer::Refused { why }, _) => {
                 // A refused change of members is retried, unless the refusal shows that an earlier attempt has already made the change.
-                let is_final = matches!(job.task, Task::TransferLeadership | Task::Restore(_)) || why.contains("a member of the group");
+                let is_final = matches!(job.task, Task::TransferLeadership | Task::Restore(_)) || is_member_change_done(&why);
                 if is_final { self.finish_job(number) } else { self.retry_soon(number, serial, attempt) }
             }
             Reply::Answer(Answer::Completed { revision }, _) => {

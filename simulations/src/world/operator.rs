@@ -1,8 +1,7 @@
 //! Simulated operators, who handle migrations that wait for a person.
 
 use roadstead_core::model::migration::{Control, Migration, OldCopy, Stage};
-use roadstead_core::model::{Ask, Millis, Name, Phase, Tenant, TenantId};
-use roadstead_core::reconcile::ORPHAN_IN_TARGET;
+use roadstead_core::model::{Ask, Millis, Name, Phase, Tenant, TenantId, TroubleCause};
 use roadstead_core::rules::migration::{
     Missing, OldCopyWait, Waits, abort_loses_data, abort_time, needs_way_back, next_step, old_copy_wait,
 };
@@ -116,7 +115,7 @@ impl World {
                 Err(Waits::OnlyCopy | Waits::CannotStart(_) | Waits::NotStopped(_)) => Control::Abort,
                 // A real agent also reports the orphan as an obstacle, which aborts the migration.
                 Err(Waits::Evidence(Missing::Movers))
-                    if migration.other_facts.trouble.as_ref().is_some_and(|it| it.why == ORPHAN_IN_TARGET) =>
+                    if migration.other_facts.trouble.as_ref().is_some_and(|it| it.cause() == Some(TroubleCause::OrphanInTarget)) =>
                 {
                     Control::Abort
                 }

@@ -5,7 +5,9 @@ use roadstead_core::decide::planning::{Order, make};
 use roadstead_core::model::maintenance::{ClockLag, EVERY_DAY, WeeklyTime, WindowSpec};
 use roadstead_core::model::plan::{Limits, Plan, PlanControl, PlanPolicy, PlanRequest, Purpose, Rebalancer, RebalancerMode, RunState};
 use roadstead_core::model::sleep::FULL_SHARE;
-use roadstead_core::model::{Ask, EgressPrice, Millis, MovePolicy, MovesAtOnce, Name, PoolKind, PoolPolicy, PoolSpec, ShardId, Window};
+use roadstead_core::model::{
+    Ask, EgressPrice, Millis, MovePolicy, MovesAtOnce, Name, PoolKind, PoolPolicy, PoolSpec, ShardId, Window, waits_for_next_month,
+};
 use roadstead_core::state::State;
 
 use super::{ORIGIN_MS, World};
@@ -124,7 +126,7 @@ fn control(state: &State, wanted: RunState, control: PlanControl) -> Option<Ask>
 
 /// Aborts a plan that waits for the next month's spending limit.
 fn abort_unaffordable(state: &State) -> Option<Ask> {
-    let waits = |name: &&Name| explain_moves(state, name, state.time()).values().any(|why| why.contains("spendingLimit.month"));
+    let waits = |name: &&Name| explain_moves(state, name, state.time()).values().any(|why| waits_for_next_month(why));
     let name = state.plans().map(|(stored, _)| &stored.plan.name).filter(|_| state.orders().next().is_some()).find(waits)?;
     Some(Ask::Plan(PlanRequest::Control { name: name.clone(), control: PlanControl::Abort }))
 }

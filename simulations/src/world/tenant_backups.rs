@@ -1,7 +1,7 @@
 //! Runs about backups of tenants: the operator's requests, and the steps of the agents' jobs.
 
-use roadstead_core::model::backup::{BackupCommand, FINDS_OWN_VOLUMES};
-use roadstead_core::model::{Ask, Phase, Tenant, Timestamp};
+use roadstead_core::model::backup::BackupCommand;
+use roadstead_core::model::{Ask, Phase, Tenant, Timestamp, TroubleCause};
 use roadstead_core::state::State;
 
 use super::World;
@@ -26,7 +26,8 @@ impl World {
         let tenants = state.backed_up().filter(|id| state.recovery_point(*id).is_some()).filter_map(|id| state.tenant_by_id(id));
         let (restoring, others): (Vec<Tenant>, Vec<Tenant>) = tenants.partition(|tenant| state.restore_of(tenant.id).is_some());
         if self.faults_ended {
-            let waits = |tenant: &Tenant| state.trouble_of(tenant.id).is_some_and(|trouble| trouble.why == FINDS_OWN_VOLUMES);
+            let waits =
+                |tenant: &Tenant| state.trouble_of(tenant.id).is_some_and(|trouble| trouble.cause() == Some(TroubleCause::FindsOwnVolumes));
             if let Some(tenant) = restoring.into_iter().find(waits) {
                 return Some(BackupCommand::AbortRestore(tenant.spec.name));
             }

@@ -12,7 +12,6 @@ use crate::kinds::{self, Verdict};
 use crate::manifests::{HOOK, MAX_OBJECTS, METADATA, OURS, problems};
 use crate::references::{self, PROVIDED};
 
-const LEFT_OUT: &str = "is left out: ";
 /// Prefix of the annotations with which charts restart pods after a change.
 const CHECKSUM: &str = "checksum/";
 /// Prefixes of labels and annotations that describe one installation. Some of them contain copies or hashes of secrets.
@@ -45,6 +44,8 @@ pub(super) fn sort(mut input: Vec<Object>, draft: &mut Draft) -> Result<Converte
     input.retain(|object| why_not_installed(object).map(|why| draft.notes.add(Topic::LeftOut, object, why)).is_none());
     jobs::sort(&mut input);
     rights::reduce(&mut input, draft);
+    // These objects are left out too, but their notes in the draft have a more urgent topic.
+    let mut missed = Notes::default();
     for mut object in input {
         if object.is("Secret") {
             converted.secrets.push(object);
@@ -58,14 +59,15 @@ pub(super) fn sort(mut input: Vec<Object>, draft: &mut Draft) -> Result<Converte
             upgrade(&mut object, &mut draft.notes);
             match why_not_allowed(&object) {
                 Some(why) if ["Pod", "DaemonSet", "Service", "SealedSecret"].contains(&&*object.kind) => {
-                    draft.notes.add(Topic::First, &object, format!("{LEFT_OUT}{why}"));
+                    draft.notes.add(Topic::First, &object, format!("is left out: {why}"));
+                    missed.add(Topic::LeftOut, &object, why);
                 }
                 Some(why) => draft.notes.add(Topic::LeftOut, &object, why),
                 None => draft.objects.push(object),
             }
         }
     }
-    check_kept(draft)?;
+    check_kept(draft, &missed)?;
     leave_out_dependents(draft);
     rights::complete_accounts(draft);
     Ok(converted)
@@ -174,7 +176,7 @@ fn upgrade(object: &mut Object, notes: &mut Notes) {
 }
 
 /// Checks that the kept objects are complete and fit into a class. These limits also bound the work of later steps.
-fn check_kept(draft: &Draft) -> Result<(), Vec<String>> {
+fn check_kept(draft: &Draft, missed: &Notes) -> Result<(), Vec<String>> {
     let (count, bytes) = (draft.objects.len(), draft.objects.iter().map(|object| object.body.to_string().len()).sum::<usize>());
     let is_complete = |pod: &Value| {
         list(pod, "containers").count() > 0 && containers(pod).all(|(name, container)| !name.is_empty() && container["image"].is_string())
@@ -190,14 +192,8 @@ fn check_kept(draft: &Draft) -> Result<(), Vec<String>> {
         found.push(
             "the input has no Deployment, StatefulSet, Job, CronJob or custom resource: give all manifests of the application".to_owned(),
         );
-        found.extend(
-            draft
-                .notes
-                .0
-                .iter()
-                .filter(|note| note.topic == Topic::LeftOut || note.text.contains(LEFT_OUT))
-                .map(|note| format!("left out {}", note.text.replace(LEFT_OUT, ""))),
-        );
+        let left_out = missed.0.iter().chain(&draft.notes.0).filter(|note| note.topic == Topic::LeftOut);
+        found.extend(left_out.map(|note| format!("left out {}", note.text)));
     }
     if found.is_empty() { Ok(()) } else { Err(found) }
 }

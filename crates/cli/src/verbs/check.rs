@@ -98,7 +98,7 @@ async fn unless_interrupted<T>(work: impl Future<Output = T>) -> Option<T> {
 
 fn text(findings: &[Finding]) -> String {
     let mut table = Table::new(&["CHECK", "RESULT", "DETAIL"]);
-    for Finding { check, result, detail, remedy } in findings {
+    for Finding { check, result, detail, remedy, .. } in findings {
         table.row(vec![check.clone(), format!("{result:?}"), detail.clone()]);
         if !remedy.is_empty() {
             table.row(vec![String::new(), String::new(), format!("-> {remedy}")]);

@@ -9,6 +9,7 @@ use kube::api::{Api, ApiResource, DynamicObject, GroupVersionKind};
 use roadstead_agent::entry::addresses_in;
 use roadstead_agent::trial::Trial;
 use roadstead_class::{Rendered, TrafficEntry, certificate_name};
+use roadstead_core::model::entry_only_redirects;
 use roadstead_core::reconcile::Part;
 use serde_json::{Value, json};
 
@@ -51,11 +52,7 @@ impl Run {
         };
         match self.send("entry", &Trial::Enter { address: address.clone(), hostname: self.hostname() }).await {
             Ok(from) => Ok((address, from)),
-            Err(why)
-                if self.options.domain.is_none()
-                    && why.contains("HTTP: the entry itself answers 30")
-                    && !why.contains("itself answers 5") =>
-            {
+            Err(why) if self.options.domain.is_none() && entry_only_redirects(&why) => {
                 Err(Finding::skipped("entry", "it redirects HTTP, and HTTPS needs a certificate: add --domain"))
             }
             Err(why) => {
@@ -127,7 +124,7 @@ impl Run {
         let here = async { until(self.options.within, || trial.attempt()).await.map(|_| "this machine") };
         let inside = async {
             tokio::time::sleep(POD_AFTER).await;
-            self.try_in(&self.outside, purpose, json!({"spec": self.pod(trial)})).await.map(|_| "a pod")
+            self.try_in(&self.outside, purpose, json!({"spec": self.pod(trial)})).await.map(|_| "a pod").map_err(String::from)
         };
         let (here, inside) = match select(here.boxed(), inside.boxed()).await {
             Either::Left((Ok(from), _)) | Either::Right((Ok(from), _)) => return Ok(from),

@@ -22,12 +22,15 @@ pub struct Finding {
     /// The next step for people; never empty after a failure.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub remedy: String,
+    /// Whether the check has failed because the agent's image is too old for checks.
+    #[serde(skip)]
+    pub(super) has_old_image: bool,
 }
 
 impl Finding {
     pub(super) fn new(result: Verdict, check: &str, detail: impl AsRef<str>, remedy: &str) -> Self {
         let detail = detail.as_ref().split_whitespace().collect::<Vec<_>>().join(" ");
-        Self { check: check.to_owned(), result, detail, remedy: remedy.to_owned() }
+        Self { check: check.to_owned(), result, detail, remedy: remedy.to_owned(), has_old_image: false }
     }
 
     pub(super) fn passed(check: &str, detail: impl AsRef<str>) -> Self {

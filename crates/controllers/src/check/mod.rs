@@ -23,6 +23,7 @@ use roadstead_class::Rendered;
 use roadstead_core::reconcile::Part;
 
 pub use self::finding::{Finding, Verdict};
+use self::pods::PodFailure;
 pub use self::run::{Options, Run};
 use self::run::{api_text, until};
 use self::sample::WEB;
@@ -43,12 +44,13 @@ impl Run {
         let mut findings = vec![self.report(self.agent().await)];
         let rendered = match self.start_tenant().await {
             Ok(rendered) => rendered,
-            Err(why) => {
-                let remedy = match why.as_str() {
-                    pods::OLD_IMAGE => "upgrade the agent: join --image",
-                    _ => "let the cluster admit tenants' namespaces and pods, and let a node with room pull the agent's image",
+            Err(failure) => {
+                let has_old_image = matches!(failure, PodFailure::OldImage);
+                let remedy = match has_old_image {
+                    true => "upgrade the agent: join --image",
+                    false => "let the cluster admit tenants' namespaces and pods, and let a node with room pull the agent's image",
                 };
-                findings.push(self.report(Finding::failed("tenant", why, remedy)));
+                findings.push(self.report(Finding { has_old_image, ..Finding::failed("tenant", String::from(failure), remedy) }));
                 let rest = ["dns", "network-policies", "entry", "certificate", "relay", "movers", "storage", "move"];
                 findings.extend(rest.map(|check| Finding::needs(check, "tenant")));
                 return findings;
@@ -84,7 +86,7 @@ impl Run {
         }
     }
 
-    async fn start_tenant(&self) -> Result<Rendered, String> {
+    async fn start_tenant(&self) -> Result<Rendered, PodFailure> {
         let rendered = self.render()?;
         self.create_namespaces(&rendered.namespace.body).await?;
         for manifest in rendered.part(Part::Bounds) {

@@ -3,10 +3,11 @@
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use roadstead_agent::kube::copies::manifests::{MOVER_NAMESPACE, mover};
-use roadstead_agent::trial::{Outcome, Trial};
+use roadstead_agent::trial::Trial;
 use serde_json::json;
 
 use super::finding::Finding;
+use super::pods::PodFailure;
 use super::run::Run;
 use super::sample::{WEB, set_trial};
 
@@ -14,8 +15,9 @@ const ADMIT: &str = "let admission and quotas allow pods with root and hostPath 
 
 impl Run {
     /// Runs a trial in a mover, which sees the volumes of `beside`.
-    pub(super) async fn try_as_mover(&self, purpose: &str, trial: &Trial, beside: Option<&Pod>) -> Outcome {
-        let settings = self.settings.moves.settings(self.image(), &self.settings.site).ok_or("the cluster allows no moves")?;
+    pub(super) async fn try_as_mover(&self, purpose: &str, trial: &Trial, beside: Option<&Pod>) -> Result<String, PodFailure> {
+        let settings =
+            self.settings.moves.settings(self.image(), &self.settings.site).ok_or_else(|| "the cluster allows no moves".to_owned())?;
         let (uid, node) = beside.and_then(|pod| pod.uid().zip(pod.spec.as_ref()?.node_name.clone())).unwrap_or_default();
         let mut pod = mover(&settings, self.id, &uid, &node);
         // The agent deletes movers with the label of a tenant that does not move.
@@ -34,7 +36,7 @@ impl Run {
             return Finding::skipped("movers", "the cluster has joined without --moves");
         }
         let started = async { self.try_as_mover("mover", &Trial::Start, Some(&self.started(&self.name, WEB).await?)).await };
-        match started.await {
+        match started.await.map_err(String::from) {
             Ok(_) => Finding::passed("movers", "a mover is admitted, and finds the kubelet's folder"),
             Err(why) if why.contains("hostPath type check") => Finding::failed("movers", why, "name the folder: join --kubelet-folder"),
             Err(why) => Finding::failed("movers", why, ADMIT),
@@ -47,10 +49,10 @@ impl Run {
         };
         match self.try_as_mover("relay", &Trial::Relay { address: address.clone() }, None).await {
             Ok(_) => Finding::passed("relay", format!("a mover sends data through {address}")),
-            Err(why) if why.starts_with("cannot write Pod/") => Finding::failed("relay", why, ADMIT),
-            Err(why) => {
+            Err(PodFailure::NotCreated(why)) => Finding::failed("relay", why, ADMIT),
+            Err(failure) => {
                 let remedy = "run `roadstead relay` where movers reach it, or correct join --copy-relay";
-                Finding::failed("relay", format!("{address}: {why}"), remedy)
+                Finding::failed("relay", format!("{address}: {}", String::from(failure)), remedy)
             }
         }
     }

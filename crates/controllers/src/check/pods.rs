@@ -11,11 +11,33 @@ use serde_json::json;
 use super::run::{RUN_LABEL, Run, api_text, until};
 use super::sample::POD_LABEL;
 
-pub(super) const OLD_IMAGE: &str = "the agent's image is too old for checks";
+/// Why a pod has not started, or its trial has failed.
+pub(super) enum PodFailure {
+    /// The API server has not accepted the pod.
+    NotCreated(String),
+    /// The program in the agent's image has no trials.
+    OldImage,
+    Other(String),
+}
+
+impl From<String> for PodFailure {
+    fn from(why: String) -> Self {
+        Self::Other(why)
+    }
+}
+
+impl From<PodFailure> for String {
+    fn from(failure: PodFailure) -> Self {
+        match failure {
+            PodFailure::NotCreated(why) | PodFailure::Other(why) => why,
+            PodFailure::OldImage => "the agent's image is too old for checks".to_owned(),
+        }
+    }
+}
 
 impl Run {
     /// Runs a pod that is no part of the tenant. `pod` has its spec, and may have labels.
-    pub(super) async fn try_in(&self, namespace: &str, purpose: &str, mut pod: serde_json::Value) -> Outcome {
+    pub(super) async fn try_in(&self, namespace: &str, purpose: &str, mut pod: serde_json::Value) -> Result<String, PodFailure> {
         let name = format!("{}-{purpose}", self.name);
         (pod["apiVersion"], pod["kind"]) = (json!("v1"), json!("Pod"));
         (pod["metadata"]["name"], pod["metadata"]["namespace"]) = (json!(name), json!(namespace));
@@ -23,12 +45,12 @@ impl Run {
         if self.site.has_pull_secret {
             pod["spec"]["imagePullSecrets"] = json!([{"name": PULL_SECRET}]);
         }
-        self.create(&pod).await?;
-        self.outcome(namespace, &name).await
+        self.create(&pod).await.map_err(PodFailure::NotCreated)?;
+        Ok(self.outcome(namespace, &name).await?)
     }
 
     /// Waits until the pod with this value of [`POD_LABEL`] is ready.
-    pub(super) async fn started(&self, namespace: &str, name: &str) -> Result<Pod, String> {
+    pub(super) async fn started(&self, namespace: &str, name: &str) -> Result<Pod, PodFailure> {
         let (pods, own) =
             (Api::<Pod>::namespaced(self.kube.clone(), namespace), ListParams::default().labels(&format!("{POD_LABEL}={name}")));
         let ready = until(self.options.within, || async {
@@ -37,14 +59,14 @@ impl Run {
             let status = json!(pod.status)["containerStatuses"][0].clone();
             match status["lastState"]["terminated"]["message"].as_str() {
                 _ if status["ready"] == true => Ok(Ok(pod)),
-                Some(log) if log.contains("unrecognized subcommand") => Ok(Err(OLD_IMAGE.to_owned())),
-                Some(log) => Ok(Err(format!("the pod has ended: {log}"))),
+                Some(log) if log.contains("unrecognized subcommand") => Ok(Err(PodFailure::OldImage)),
+                Some(log) => Ok(Err(format!("the pod has ended: {log}").into())),
                 None => Err(status["state"]["waiting"]["message"].as_str().unwrap_or("the pod does not start").to_owned()),
             }
         });
         match ready.await {
             Ok(result) => result,
-            Err(why) => Err(self.with_event(why, namespace, name).await),
+            Err(why) => Err(self.with_event(why, namespace, name).await.into()),
         }
     }
 

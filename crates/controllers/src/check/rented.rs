@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 use roadstead_client::Client;
 use tokio::task::JoinSet;
 
-use super::pods::OLD_IMAGE;
 use super::{Finding, Options, Run, Verdict};
 
 /// Time limit of each step. A new load balancer can take ten minutes, and every check needs a new one if each Ingress has its own.
@@ -68,5 +67,5 @@ impl RentedCheck {
 
 /// The relay and the pool's image are the same for the next cluster, and tenants can start without them.
 fn keeps_tenants_out(finding: &Finding) -> bool {
-    finding.result == Verdict::Failed && finding.check != "relay" && finding.detail != OLD_IMAGE
+    finding.result == Verdict::Failed && finding.check != "relay" && !finding.has_old_image
 }

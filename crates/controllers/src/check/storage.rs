@@ -26,7 +26,7 @@ impl Run {
             self.create_workload(rendered, &volume.name).await?;
             self.started(&self.name, &volume.name).await
         };
-        if let Err(why) = started.await {
+        if let Err(why) = started.await.map_err(String::from) {
             let remedy = format!("check that the driver {} runs, and may create and attach disks", volume.class.provisioner);
             return self.report(Finding::failed(&check, why, &remedy));
         }
@@ -63,6 +63,6 @@ impl Run {
         let claim = Api::<PersistentVolumeClaim>::namespaced(self.kube.clone(), &self.name).get(&volume.name).await.map_err(api_text)?;
         let bound = claim.spec.and_then(|spec| spec.volume_name).ok_or("the claim has no volume")?;
         let trial = Trial::Store { pod: format!("{}/{}", FOLDERS[0], pod.uid().unwrap_or_default()).into(), volume: bound };
-        self.try_as_mover(&volume.name, &trial, Some(&pod)).await
+        self.try_as_mover(&volume.name, &trial, Some(&pod)).await.map_err(String::from)
     }
 }

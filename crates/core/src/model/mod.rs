@@ -89,8 +89,9 @@ pub use report::{DetailsReport, EntryReport, GrowthReport, Observation, Report};
 pub use request::{Ask, Request, Retry, RolloutAsk};
 pub use resources::{Bytes, MAX_QUANTITY, Millicores, PodSize, RESOURCE_COUNT, Requests, Resource, Resources};
 pub use sentences::{
-    ORPHAN_IN_TARGET, RISKY_STOP, RestoreFailure, STILL_FORWARDS, StayCause, TroubleCause, UNFINISHED_COPY, other_uid, taken_hostname,
-    waits_for_turn,
+    ENTRY_ANSWERS, HAVE_BACKUPS, ORPHAN_IN_TARGET, RISKY_STOP, RestoreFailure, STILL_FORWARDS, StayCause, TroubleCause, UNFINISHED_COPY,
+    announces_backups, entry_only_redirects, is_member_change_done, is_obstacle_in, needs_newer_build, obstacle_sentence, other_uid,
+    taken_hostname, waits_for_next_month, waits_for_turn,
 };
 pub use spec_change::SpecChange;
 pub use tenant::{MAX_REASON_BYTES, Phase, Tenant, place_in, places};

@@ -36,12 +36,17 @@ pub(crate) const PRESENT_DATA: &str = "the backup of its present data";
 pub(crate) const RUNS_ELSEWHERE: &str = "it runs elsewhere; only a copy of its data is there";
 /// How the sentence of [`StayCause::StartsWithCopy`] begins. The name of the copy's cluster follows.
 const STARTS_WITH_COPY: &str = "its latest writes are only there; if their loss is accepted, it starts in ";
+/// How a failover's note on backups begins.
+pub const HAVE_BACKUPS: &str = "tenants that get their backups and secrets only with --restore";
 /// What a planned move waits for if nothing else is in its way.
 pub(crate) const ITS_TURN: &str = "it waits for its turn";
 
 /// Ends the rejection of a hostname. It names neither the other tenant nor its owner, because the caller may have no access to them.
 pub(crate) const TAKEN: &str =
     "belongs to another owner; use another hostname, or ask an operator to remove it from the tenant that has it";
+
+/// The trial of an entry writes this before the status of an answer that is not the tenant's.
+pub const ENTRY_ANSWERS: &str = "the entry itself answers";
 
 /// A mover writes this before an error that the other mover has sent.
 const FORWARDED: &str = "the other side failed: ";
@@ -194,4 +199,46 @@ pub(crate) fn other_uid_sentence(uid: &str, known: &str) -> String {
 #[must_use]
 pub fn other_uid(problem: &str) -> Option<(&str, &str)> {
     problem.strip_suffix(" of this cluster: is it a copy?")?.split_once(" is not the known ")
+}
+
+/// Whether a plan's note says that tenants have backups.
+#[must_use]
+pub fn announces_backups(note: &str) -> bool {
+    note.starts_with(HAVE_BACKUPS)
+}
+
+/// Whether a planned move waits because its egress would cross a spending limit per month.
+#[must_use]
+pub fn waits_for_next_month(why: &str) -> bool {
+    why.contains("spendingLimit.month")
+}
+
+/// How the forecast of a move lists an obstacle that the agent of a cluster has found.
+#[must_use]
+pub fn obstacle_sentence(cluster: &str, obstacle: &str) -> String {
+    format!("cluster {cluster}: {obstacle}")
+}
+
+/// Whether a line of a move's forecast is an [`obstacle_sentence`] of this cluster.
+#[must_use]
+pub fn is_obstacle_in(why: &str, cluster: &str) -> bool {
+    why.starts_with(&obstacle_sentence(cluster, ""))
+}
+
+/// Whether the errors of an entry's trials show a redirection of HTTP, and no failure of the entry.
+#[must_use]
+pub fn entry_only_redirects(why: &str) -> bool {
+    why.contains(&format!("HTTP: {ENTRY_ANSWERS} 30")) && !why.contains(&format!("{ENTRY_ANSWERS} 5"))
+}
+
+/// Whether a replica stops because its build is too old for a feature level or a format.
+#[must_use]
+pub fn needs_newer_build(problem: &str) -> bool {
+    problem.contains(": upgrade it")
+}
+
+/// Whether a change of the group's members is refused because the member was already added or removed.
+#[must_use]
+pub fn is_member_change_done(why: &str) -> bool {
+    why.contains("a member of the group")
 }

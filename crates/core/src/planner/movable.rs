@@ -6,7 +6,7 @@ use super::StayReason;
 use super::task::{Examined, Task};
 use crate::model::migration::{Moving, Side, Stage};
 use crate::model::{Binding, ClusterId, EventKind, Millis, Phase, Tenant, Timestamp};
-use crate::rules::conflict::held_by_trouble;
+use crate::rules::conflict::{Engagement, Operation, held_by_trouble, is_prevented_by};
 use crate::rules::migration::{
     blocked_targets, check_movable, loses_volume_if_stopped, predicted_restart, recent_obstacles, volume_bytes, worse_targets,
 };
@@ -24,7 +24,7 @@ pub(super) fn destination(moving: &Moving) -> Binding {
 fn examine(task: &Task<'_>, cluster: ClusterId, tenant: Tenant) -> Option<Examined> {
     let state = task.state;
     let binding = if let Phase::Moving(moving) = &tenant.phase { destination(moving) } else { tenant.phase.binding()? };
-    if binding.cluster != cluster || state.queued_move(tenant.id).is_some() || tenant.spec.is_spare() {
+    if binding.cluster != cluster || is_prevented_by(state, &tenant, Operation::PlannedMove, Engagement::Queued) || tenant.spec.is_spare() {
         return None;
     }
     let events = state.events_of(tenant.id).0;

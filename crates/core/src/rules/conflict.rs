@@ -190,6 +190,11 @@ pub(crate) fn held_by_trouble(state: &State, tenant: &Tenant) -> Option<String> 
     (state.has_lost_volume(tenant.id) || trouble.undone_class_change().is_some()).then(|| trouble.why.clone())
 }
 
+/// Whether a tenant has this engagement, and the engagement prevents the operation.
+pub(crate) fn is_prevented_by(state: &State, tenant: &Tenant, operation: Operation, engagement: Engagement) -> bool {
+    conflict(operation, engagement).is_some() && engagements(state, tenant).any(|it| it == engagement)
+}
+
 /// The first conflict of an operation with a tenant's engagements.
 pub(crate) fn first_conflict(state: &State, tenant: &Tenant, operation: Operation) -> Option<&'static str> {
     engagements(state, tenant).find_map(|engagement| conflict(operation, engagement))

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use roadstead_core::model::backup::{CANNOT_SAVE, DID_NOT_STOP, HAS_LATER_EPOCH};
-use roadstead_core::model::{RestoreFailure, StayCause, TroubleCause, UNFINISHED_COPY};
+use roadstead_core::model::{RestoreFailure, StayCause, TroubleCause, UNFINISHED_COPY, entry_only_redirects, is_obstacle_in};
 use roadstead_core::rules::conflict::{Engagement, Operation, conflict};
 
 const HEAD: &str = "| the tenant | refused | message |\n|---|---|---|\n";
@@ -64,4 +64,18 @@ fn sentences_of_earlier_releases_have_their_causes() {
     let failures = [Some(RestoreFailure::DidNotStop), Some(RestoreFailure::CannotSave), Some(RestoreFailure::NotSaved), None];
     assert_eq!(errors.map(RestoreFailure::of), failures);
     assert_eq!(StayCause::of("it runs elsewhere; only a copy of its data is there"), Some(StayCause::RunsElsewhere));
+}
+
+#[test]
+fn an_obstacle_belongs_only_to_the_cluster_that_has_found_it() {
+    assert_eq!(
+        ["eu-1", "eu", "eu-2"].map(|cluster| is_obstacle_in("cluster eu-1: cluster eu-2: no answer", cluster)),
+        [true, false, false]
+    );
+}
+
+#[test]
+fn a_redirection_does_not_hide_a_failing_entry() {
+    let with_https = |https| entry_only_redirects(&format!("HTTP: the entry itself answers 308 Permanent Redirect; HTTPS: {https}"));
+    assert_eq!(["connection reset", "the entry itself answers 502 Bad Gateway"].map(with_https), [true, false]);
 }

@@ -7,11 +7,11 @@ use roadstead_class::Class;
 use roadstead_core::model::backup::{Consistency, Point};
 use roadstead_core::model::migration::OldCopy;
 use roadstead_core::model::plan::Plan;
-use roadstead_core::model::{ClusterId, Name, Tenant, TenantSpec};
+use roadstead_core::model::{ClusterId, HAVE_BACKUPS, Name, Tenant, TenantSpec};
 use roadstead_core::reconcile::backup::RESTORES_AT_ONCE;
 use roadstead_core::rules::orphan_named;
 use roadstead_core::state::State;
-use roadstead_wire::backup::{HAVE_BACKUPS, wall_time};
+use roadstead_wire::backup::wall_time;
 
 use super::class_checks::why_values_differ;
 

@@ -10,7 +10,7 @@ use roadstead_class::Class;
 use roadstead_core::decide::{MoveForecast, forecast_move};
 use roadstead_core::model::migration::{MoveCheck, MoveOptions, Side, StopLimits};
 use roadstead_core::model::shared_storage::{Choice, ReattachIntent, Way};
-use roadstead_core::model::{ClusterId, Kind, Name, Rejection, Tenant};
+use roadstead_core::model::{ClusterId, Kind, Name, Rejection, Tenant, obstacle_sentence};
 use roadstead_core::rules::intent;
 use roadstead_core::rules::maintenance::Schedule;
 use roadstead_core::rules::migration::predicted_restart;
@@ -55,7 +55,7 @@ impl Answers {
     fn add(&mut self, cluster: &str, answer: &Result<v1::MoveCheck, String>) {
         match answer.as_ref().map(movers::move_check) {
             Ok(check) => {
-                self.obstacles.extend(check.obstacles.iter().map(|obstacle| format!("cluster {cluster}: {obstacle}")));
+                self.obstacles.extend(check.obstacles.iter().map(|obstacle| obstacle_sentence(cluster, obstacle)));
                 self.class.max_stop = self.class.max_stop.or(check.max_stop);
                 self.class.deadline = self.class.deadline.or(check.deadline);
             }

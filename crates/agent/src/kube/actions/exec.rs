@@ -16,6 +16,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, copy, sink};
 use tracing::info;
 
 use super::work::TenantWork;
+use super::writer::CommandEnd;
 use crate::backup::Hook;
 use crate::interpreter::Failed;
 use crate::kube::errors;
@@ -26,7 +27,6 @@ use crate::kube::requests::{call, call_opt};
 const UNDO_TIMEOUT: Duration = Duration::from_secs(30);
 /// The longest part of a command's output in an error message, in bytes.
 const MAX_OUTPUT_BYTES: u64 = 300;
-const INTERRUPTED: &str = "was interrupted";
 
 impl TenantWork<'_> {
     /// Runs a step's command in all running pods of the step's workload, one pod after the other. Skips pods in which the command has
@@ -143,7 +143,7 @@ impl TenantWork<'_> {
     async fn run(&self, workload: &str, name: &str, container: &str, command: &[String], timeout: Duration) -> Result<(), Failed> {
         let (what, ended) = self.command(workload, name, container, command);
         let late = |_| Err(errors::retry(format!("{what} did not end within {} s", timeout.as_secs())));
-        tokio::time::timeout(timeout, ended).await.unwrap_or_else(late)
+        tokio::time::timeout(timeout, ended).await.map_or_else(late, |end| end.result)
     }
 
     /// Returns the name of a command for messages, and the future that runs it.
@@ -153,18 +153,21 @@ impl TenantWork<'_> {
         name: &str,
         container: &str,
         command: &[String],
-    ) -> (String, impl Future<Output = Result<(), Failed>> + use<>) {
+    ) -> (String, impl Future<Output = CommandEnd> + use<>) {
         let pods: Api<Pod> = Api::namespaced(self.writer.client.clone(), &self.namespace);
         let shown = command.join(" ");
         info!(tenant = %self.desired.intent.name, pod = name, command = shown, "running a command of the class");
         let what = format!("{workload}: the command `{shown}` in pod {name}");
         let (name, command, params) = (name.to_owned(), command.to_vec(), AttachParams::default().container(container));
         (what.clone(), async move {
-            let mut process = pods.exec(&name, command, &params).await.map_err(|error| errors::api_error(error, &what))?;
+            let mut process = match pods.exec(&name, command, &params).await {
+                Ok(process) => process,
+                Err(error) => return CommandEnd::from(errors::api_error(error, &what)),
+            };
             let (errors, output, status) = (process.stderr(), process.stdout(), process.take_status());
             let status = async { if let Some(status) = status { status.await } else { None } };
             let (errors, _, status) = tokio::join!(first_bytes(errors), first_bytes(output), status);
-            result(&what, status.as_ref(), &errors)
+            CommandEnd { result: result(&what, status.as_ref(), &errors), was_interrupted: status.is_none() }
         })
     }
 }
@@ -180,14 +183,9 @@ async fn first_bytes(reader: Option<impl AsyncRead + Unpin>) -> String {
     String::from_utf8_lossy(&output).trim().to_owned()
 }
 
-/// Whether the connection has ended without the command's status. The command may still run.
-pub(super) fn was_interrupted(failed: &Failed) -> bool {
-    failed.to_string().ends_with(INTERRUPTED)
-}
-
 /// Turns the status of a command that has ended into a result.
 fn result(what: &str, status: Option<&Status>, output: &str) -> Result<(), Failed> {
-    let Some(status) = status else { return Err(errors::retry(format!("{what} {INTERRUPTED}"))) };
+    let Some(status) = status else { return Err(errors::retry(format!("{what} was interrupted"))) };
     if status.status.as_deref() == Some("Success") {
         return Ok(());
     }

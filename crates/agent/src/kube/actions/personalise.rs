@@ -8,7 +8,6 @@ use roadstead_class::Exec;
 use roadstead_core::reconcile::TenantSeen;
 use tokio::task::JoinSet;
 
-use super::exec::was_interrupted;
 use super::work::TenantWork;
 use super::writer::RunningCommand;
 use crate::interpreter::Failed;
@@ -32,9 +31,9 @@ impl TenantWork<'_> {
                 self.attempts(|it| it.running = Some((command, running)));
                 break;
             };
-            let failure = ended.unwrap_or_else(|error| Err(errors::retry(error.to_string()))).err();
-            record.personalising.take_if(|_| !failure.as_ref().is_some_and(was_interrupted));
-            match self.attempts(|it| it.ended(&command, failure.map(|failed| failed.to_string()))) {
+            let end = ended.unwrap_or_else(|error| errors::retry(error.to_string()).into());
+            record.personalising.take_if(|_| !end.was_interrupted);
+            match self.attempts(|it| it.ended(&command, end.result.err().map(|failed| failed.to_string()))) {
                 Some(pause) => self.observe_again_after(pause),
                 None => record.personalised.add(&command),
             }
@@ -45,7 +44,10 @@ impl TenantWork<'_> {
 
     /// See [`Attempts::explain`].
     pub(crate) fn explain_command(&self, seen: &mut TenantSeen) {
-        self.attempts(|it| it.explain(it.running.as_ref().is_some_and(|(_, running)| !running.has_ended.load(Ordering::Acquire)), seen));
+        let Some(open) = self.read_namespace(|_, ns| ns.record.as_ref()?.personalised.next(self.rendered().ok()?)) else { return };
+        self.attempts(|it| {
+            it.explain(open, it.running.as_ref().is_some_and(|(_, running)| !running.has_ended.load(Ordering::Acquire)), seen)
+        });
     }
 
     /// For a tenant that is stopped. Its command ends with its pod, and a restore may replace the data that the command has written.

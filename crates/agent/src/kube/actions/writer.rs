@@ -38,9 +38,22 @@ pub(crate) struct Writer {
     pub(crate) pull_secret: Option<(String, String)>,
 }
 
+/// How a command in a pod has ended.
+pub(super) struct CommandEnd {
+    pub(super) result: Result<(), Failed>,
+    /// Whether the connection has ended without the command's status. The command may still run.
+    pub(super) was_interrupted: bool,
+}
+
+impl From<Failed> for CommandEnd {
+    fn from(failed: Failed) -> Self {
+        Self { result: Err(failed), was_interrupted: false }
+    }
+}
+
 /// A command that personalises a tenant.
 pub(crate) struct RunningCommand {
-    pub(super) task: JoinSet<Result<(), Failed>>,
+    pub(super) task: JoinSet<CommandEnd>,
     /// Set before the task notifies the engine, so that the next observation shows the end.
     pub(super) has_ended: Arc<AtomicBool>,
 }

@@ -59,7 +59,6 @@ impl Tenant {
             receiving,
             handed_over,
             class_mark,
-            open_command: rendered.filter(|it| !it.personal_commands.is_empty()).and_then(|it| self.personalised().waits_for(it)),
             warning,
             restarts,
             may_crash_at_start: rendered.is_some_and(Rendered::starts_slowly)
@@ -68,7 +67,9 @@ impl Tenant {
             time_to_prove: rendered.map(|it| it.time_to_prove_locally()).unwrap_or_default(),
             ..TenantSeen::default()
         };
-        self.commands.explain(findings.command_runs, &mut seen);
+        if let Some(open) = rendered.filter(|it| !it.personal_commands.is_empty()).and_then(|it| self.personalised().next(it)) {
+            self.commands.explain(open, findings.command_runs, &mut seen);
+        }
         seen
     }
 

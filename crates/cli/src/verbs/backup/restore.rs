@@ -3,6 +3,7 @@
 use clap::Args;
 use roadstead_api::v1;
 use roadstead_client::{Client, request_id, send};
+use roadstead_core::model::is_obstacle_in;
 use roadstead_wire::backup::{store_problem, tenant_of_repository};
 
 use super::gone::Gone;
@@ -144,7 +145,7 @@ async fn check_target(client: &Client, name: &str, cluster: &str) -> Result<(), 
     let (name, to) = (name.to_owned(), cluster.to_owned());
     let request = v1::MoveTenantRequest { request_id: request_id(), name, to, dry_run: true, ..Default::default() };
     let forecast = send!(client, "check the move", migration, move_tenant, request).ok().and_then(|answer| answer.forecast);
-    let obstacle = forecast.into_iter().flat_map(|it| it.lacks).find(|why| why.starts_with(&format!("cluster {cluster}: ")));
+    let obstacle = forecast.into_iter().flat_map(|it| it.lacks).find(|why| is_obstacle_in(why, cluster));
     obstacle.map_or(Ok(()), |why| Err(Failure::failed(why).hint("nothing was changed: remove the cause, or restore without --to")))
 }
 

@@ -114,13 +114,14 @@ impl Move {
         let (mut moving, mut forecasts, mut all) = (Vec::new(), Vec::new(), BatchResult::default());
         let mut companions = BTreeMap::new();
         for name in &names {
+            let mut had_begun = false;
             let answer = match companions.remove(name) {
                 Some(migration) => Ok(v1::MoveTenantResponse { migration: Some(migration), ..Default::default() }),
-                None => self.begin_alone_or_along(&client, name, &names).await,
+                None => self.begin_alone_or_along(&client, name, &names, &mut had_begun).await,
             };
             companions.extend(answer.iter().flat_map(|answer| &answer.companions).map(|other| (other.tenant.clone(), other.clone())));
             forecasts.extend(answer.as_ref().ok().and_then(MigrationDocument::of_dry_run));
-            all.add(answer.and_then(|answer| self.accept(name, answer, &display)).map(|migration| moving.push(migration)))?;
+            all.add(answer.and_then(|answer| self.accept(name, answer, had_begun, &display)).map(|migration| moving.push(migration)))?;
         }
         let mut done = all.finish();
         if let Some(waiting) = waiting {
@@ -132,7 +133,14 @@ impl Move {
     }
 
     /// Moves a tenant. If it cannot move alone, offers the other tenants, so that those that must stay together with it come along.
-    async fn begin_alone_or_along(&self, client: &Client, name: &str, all: &[String]) -> Result<v1::MoveTenantResponse, Failure> {
+    /// Sets `had_begun` if the answer is about a move that an earlier command has begun.
+    async fn begin_alone_or_along(
+        &self,
+        client: &Client,
+        name: &str,
+        all: &[String],
+        had_begun: &mut bool,
+    ) -> Result<v1::MoveTenantResponse, Failure> {
         self.check_no_return_is_reversed(client, name).await?;
         let alone = self.begin(client, name, &[]).await;
         let is_refused = match &alone {
@@ -140,6 +148,7 @@ impl Move {
             Err(failure) => failure.exit == Exit::Failed,
         };
         if is_refused && let Some(migration) = self.begun_earlier(client, name).await {
+            *had_begun = true;
             let deadline = migration.options.as_ref().and_then(|options| options.deadline?.try_into().ok());
             let is_ignored = self.deadline.is_some() && self.deadline != deadline && !migration.reverse;
             let warnings = Vec::from_iter(is_ignored.then(|| BEGUN_WITHOUT_DEADLINE.to_owned()));
@@ -196,7 +205,7 @@ impl Move {
     }
 
     /// Prints what the server answered about a tenant.
-    fn accept(&self, name: &str, answer: v1::MoveTenantResponse, display: &Display) -> Result<v1::Migration, Failure> {
+    fn accept(&self, name: &str, answer: v1::MoveTenantResponse, had_begun: bool, display: &Display) -> Result<v1::Migration, Failure> {
         let migration = answer.migration.ok_or_else(|| Failure::failed(format!("the answer about tenant/{name} contains no migration")))?;
         match answer.forecast {
             Some(found) if !found.lacks.is_empty() => return Err(Failure::failed(forecast(&migration, &found).trim_end())),
@@ -208,7 +217,7 @@ impl Move {
             print_note!("warning: tenant/{name}: {warning}");
         }
         let has_deadline = migration.reverse || migration.options.as_ref().is_none_or(|options| options.deadline.is_some());
-        if self.deadline.is_some() && !has_deadline && !answer.warnings.iter().any(|warning| warning == BEGUN_WITHOUT_DEADLINE) {
+        if self.deadline.is_some() && !has_deadline && !had_begun {
             print_note!(
                 "warning: tenant/{name} has no deadline, because the placement service is too old; `roadstead migration abort` ends the move"
             );

@@ -142,7 +142,7 @@ impl From<&v1::Plan> for PlanDocument {
             totals: totals.unwrap_or_default().into(),
             clusters: clusters.into_iter().map(Into::into).collect(),
             moves: moves.into_iter().map(Into::into).collect(),
-            staying: staying.into_iter().map(|v1::StayingTenant { tenant, why, bytes }| Staying { tenant, why, bytes }).collect(),
+            staying: staying.into_iter().map(|v1::StayingTenant { tenant, why, bytes, .. }| Staying { tenant, why, bytes }).collect(),
             notes,
             status: status.map(|status| Status::of(status, author)),
         }

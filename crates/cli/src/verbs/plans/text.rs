@@ -1,7 +1,7 @@
 //! A plan as text for people: a summary, the clusters before and after, the moves by route, the tenants that stay, and the next step.
 
 use roadstead_api::v1;
-use roadstead_core::model::StayCause;
+use roadstead_core::model::{StayCause, announces_backups};
 use roadstead_documents::plans::Budget;
 use roadstead_documents::quantity::{Price, Span, duration_from_wire};
 use roadstead_documents::tenant::timestamp_from_wire;
@@ -213,7 +213,7 @@ fn route(plan: &v1::Plan, moves: &[&v1::PlanMove], max_rows: usize) -> String {
 }
 
 fn has_backups(plan: &v1::Plan) -> bool {
-    plan.notes.iter().any(|note| note.starts_with(roadstead_wire::backup::HAVE_BACKUPS))
+    plan.notes.iter().any(|note| announces_backups(note))
 }
 
 fn staying(plan: &v1::Plan, max_rows: usize) -> String {
