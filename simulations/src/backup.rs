@@ -35,6 +35,9 @@ pub struct Backup {
 
 /// How many milliseconds of the backups' calendar pass in a simulated one.
 pub const CALENDAR_SPEED: u64 = 86_400;
+/// The calendar begins after the replicas' wall clock, which would otherwise take every backup for a backdated one. These are 84 years, after
+/// which weekdays and leap years repeat.
+const CALENDAR_START_MS: u64 = 30_681 * 86_400_000;
 /// How far a wrong clock is off: 100 days.
 const CLOCK_ERROR: Millis = Millis::from_secs(100 * 86_400);
 /// Clocks are wrong in these simulated milliseconds.
@@ -43,7 +46,7 @@ const WRONG_CLOCKS: std::ops::Range<u64> = 12_000..15_000;
 /// The right date in the backups' calendar.
 #[must_use]
 pub fn date(now: Timestamp) -> Timestamp {
-    Timestamp(now.0 * CALENDAR_SPEED).after(CLOCK_ERROR)
+    Timestamp(CALENDAR_START_MS + now.0 * CALENDAR_SPEED).after(CLOCK_ERROR)
 }
 
 /// What an agent's clock shows. It is ahead for some tenants, and behind for others. No rule can notice a clock that is behind from a

@@ -34,7 +34,8 @@ struct Arguments {
     /// ignore-budget, ignore-time-budget, repeat-failed-move, forget-waiting-moves, overlap-plans, lose-data-unasked, lift-any-cordon,
     /// hide-late-tenants, restart-stopped-rollout, release-cohort-untried, keep-rebalancing, wait-for-later-plans, wait-out-lasting-error,
     /// answer-before-commit, decide-before-first-entry, count-without-reservations, lose-request-ids-in-snapshot,
-    /// forget-fence, skip-save, report-write-too-early, order-backups-by-clock, expire-by-cluster-clock, shorten-without-order.
+    /// forget-fence, skip-save, report-write-too-early, order-backups-by-clock, expire-by-cluster-clock, shorten-without-order,
+    /// trust-future-dates.
     #[arg(long)]
     sabotage: Option<String>,
     /// With --seed: print all events.
@@ -64,6 +65,7 @@ fn planted(name: &str) -> anyhow::Result<PlantedFault> {
         "report-write-too-early" => PlantedFault::ReportWriteTooEarly,
         "order-backups-by-clock" => PlantedFault::InCore(Fault::OrderBackupsByClock),
         "expire-by-cluster-clock" => PlantedFault::InCore(Fault::ExpireByClusterClock),
+        "trust-future-dates" => PlantedFault::InCore(Fault::TrustFutureDates),
         "shorten-without-order" => PlantedFault::InCore(Fault::ShortenWithoutOrder),
         "switch-without-verification" => PlantedFault::InCore(Fault::SwitchWithoutVerification),
         "forget-reservation" => PlantedFault::InCore(Fault::ForgetReservation),

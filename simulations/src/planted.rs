@@ -81,7 +81,9 @@ impl PlantedFault {
             }
             Self::SkipSave
             | Self::ReportWriteTooEarly
-            | Self::InCore(Fault::OrderBackupsByClock | Fault::ExpireByClusterClock | Fault::ShortenWithoutOrder) => {
+            | Self::InCore(
+                Fault::OrderBackupsByClock | Fault::ExpireByClusterClock | Fault::ShortenWithoutOrder | Fault::TrustFutureDates,
+            ) => {
                 Focus::Backups.adjust(profile);
                 none
             }

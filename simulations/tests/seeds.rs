@@ -120,6 +120,11 @@ fn a_wrong_clock_that_expires_backups_is_found() {
 }
 
 #[test]
+fn a_summary_of_backups_that_trusts_a_wrong_clock_is_found() {
+    assert_found_by(PlantedFault::InCore(Fault::TrustFutureDates), promises::SUMMARIES);
+}
+
+#[test]
 fn a_client_that_shortens_the_life_of_backups_is_found() {
     assert_found_by(PlantedFault::InCore(Fault::ShortenWithoutOrder), "expires early");
 }

@@ -49,6 +49,8 @@ pub enum Fault {
     OrderBackupsByClock,
     /// A backup that is dated in the future lets others expire.
     ExpireByClusterClock,
+    /// A backup that is dated in the future is shown as new.
+    TrustFutureDates,
     /// A client's change of the policy applies to existing backups.
     ShortenWithoutOrder,
     /// A plan lifts a cordon that an operator has set meanwhile.

@@ -4,8 +4,8 @@
 //! The checks state what must be true of states, commands and the answers that operators get. They call the product only to get these
 //! answers. Logs of earlier feature levels must keep their meaning, so the checks apply from feature level 12 on.
 
-use roadstead_core::model::FeatureLevel;
 use roadstead_core::model::intent::TenantIntent;
+use roadstead_core::model::{FeatureLevel, Timestamp};
 use roadstead_core::state::State;
 
 use self::clock::IdleTime;
@@ -13,6 +13,7 @@ use self::evidence::Evidence;
 use self::orders::Orders;
 use self::outages::Outages;
 use self::waits::Waits;
+use crate::backup::{Store, date};
 use crate::network::Micros;
 use crate::transition::Transition;
 
@@ -24,6 +25,7 @@ mod orders;
 mod waits;
 mod outages;
 mod dry_runs;
+mod backup_summary;
 
 /// The feature level from which the promises hold.
 const FIRST_LEVEL: FeatureLevel = FeatureLevel(12);
@@ -103,6 +105,14 @@ impl PromiseChecks {
         self.waits.check_leader(state, self.idle, |id| self.outages.is_hopeless(state, id)).map_err(broken(WAITS))?;
         self.outages.check_leader(state, self.idle).map_err(broken(OUTAGES))
     }
+}
+
+/// Compares what operators are shown about backups with the store. Does nothing in runs without backups.
+///
+/// # Errors
+/// The broken promise.
+pub fn check_backup_summary(state: &State, store: &Store, now: Micros) -> Result<(), String> {
+    if store.is_empty() { Ok(()) } else { backup_summary::check(state, store, date(Timestamp(now / 1000))).map_err(broken(SUMMARIES)) }
 }
 
 fn broken(promise: &'static str) -> impl Fn(String) -> String {

@@ -5,7 +5,7 @@ use roadstead_consensus::config::Config;
 use roadstead_consensus::interface::{Input, LogWrite, Output, RaftStatus};
 use roadstead_consensus::member::MemberId;
 use roadstead_core::apply::{Applied, Change};
-use roadstead_core::model::{FeatureLevel, Revision, SUPPORTED_LEVEL};
+use roadstead_core::model::{FeatureLevel, Revision, SUPPORTED_LEVEL, needs_newer_build};
 
 use super::World;
 use super::events::{Event, MachineEvent};
@@ -14,6 +14,7 @@ use crate::machine::Machine;
 use crate::move_checks::check_last_copies;
 use crate::network::Micros;
 use crate::planted::PlantedFault;
+use crate::promises::check_backup_summary;
 use crate::spending_checks;
 use crate::state_checks;
 use crate::transition::Entry;
@@ -66,7 +67,7 @@ impl World {
                 self.schedule(after, Event::Machine(machine, MachineEvent::Tick { boot }));
                 Ok(())
             }
-            Err(why) if why.contains("upgrade it") => {
+            Err(why) if needs_newer_build(&why) => {
                 self.machines[machine].level = SUPPORTED_LEVEL;
                 self.schedule(50_000, Event::Machine(machine, MachineEvent::Start));
                 Ok(())
@@ -163,7 +164,7 @@ impl World {
 
     fn alarm(&mut self, machine: usize, problem: &str, fatal: bool) -> Result<(), String> {
         self.record("alarm", &[machine as u64, u64::from(fatal)], || format!("machine {machine}: {problem}"));
-        if fatal && problem.contains("upgrade it") {
+        if fatal && needs_newer_build(problem) {
             // The group has moved to a feature level that this build does not support. The operator upgrades the build.
             self.machines[machine].level = SUPPORTED_LEVEL;
             return self.power_off(machine, 100_000);
@@ -274,6 +275,7 @@ impl World {
             }
             if let Some(focus) = self.profile.focus {
                 self.focused.check(focus, &transition, &mut self.stats.focused).map_err(at_entry)?;
+                check_backup_summary(&transition.after, &self.focused.store, self.now).map_err(at_entry)?;
             }
         }
         if is_current {

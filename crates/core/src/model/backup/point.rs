@@ -46,7 +46,7 @@ impl Point {
     /// Whether the backup is dated in the future of this wall clock, so that its age is unknown.
     #[must_use]
     pub fn is_ahead_of(&self, now: Timestamp) -> bool {
-        self.time.since(now) > CLOCK_TOLERANCE
+        self.time.since(now) > CLOCK_TOLERANCE && !sabotage::has(Fault::TrustFutureDates)
     }
 
     pub(crate) fn is_almost_empty(&self, usual_bytes: u64) -> bool {
