@@ -72,7 +72,7 @@ impl Applier<'_> {
         check_update(self.state, self.state.ledger(), &tenant, spec)?;
         self.check_hostnames(spec, Some(&tenant.spec))?;
         let mut after = Tenant::clone(&tenant);
-        let left = cluster_without_room(self.state.ledger(), &tenant, spec).and_then(|_| self.leave_source_behind(&mut after));
+        let left = cluster_without_room(self.state, self.state.ledger(), &tenant, spec).and_then(|_| self.leave_source_behind(&mut after));
         after.spec = spec.clone();
         if changes_shape(&tenant.spec, spec) {
             self.adapt_migration(&mut after);

@@ -40,7 +40,7 @@ impl WorkingCopy {
             Ok(target) => {
                 let is_open = check_windows(state, &tenant, Some(target.1.target), options, now).is_ok();
                 if is_open && self.has_turn(state, &tenant, target.1, now) {
-                    return Ok(Decision::Propose(with_way(self.begin_move(&tenant, target, options.clone()), way)));
+                    return Ok(Decision::Propose(with_way(self.begin_move(state, &tenant, target, options.clone()), way)));
                 }
             }
             Err(_) if self.make_room(state, tenant.id, now, |working| Some(find(working).ok()?.1.target)) => {}
@@ -138,7 +138,7 @@ impl WorkingCopy {
         match self.find_target(state, tenant, to, None, &closed) {
             Ok(target) if pass.counts.check(target.1).is_ok() => {
                 pass.counts.add(target.1);
-                pass.commands.push(self.begin_move(tenant, target, options));
+                pass.commands.push(self.begin_move(state, tenant, target, options));
             }
             Ok(_) => self.moves.try_again_soon(tenant.id, pass.now),
             Err(_) if state.queued_move(tenant.id).is_some() => {
@@ -156,8 +156,8 @@ impl WorkingCopy {
         }
     }
 
-    pub(super) fn begin_move(&mut self, tenant: &Tenant, (placement, route): Target, options: MoveOptions) -> Command {
-        self.reserve_target(tenant, &placement, route);
+    pub(super) fn begin_move(&mut self, state: &State, tenant: &Tenant, (placement, route): Target, options: MoveOptions) -> Command {
+        self.reserve_target(state, tenant, &placement, route);
         Command::MoveTenant { id: tenant.id, placement, options }
     }
 }

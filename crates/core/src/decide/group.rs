@@ -13,8 +13,7 @@ use super::{Decision, WorkingCopy};
 use crate::model::group::{GroupCommand, GroupMove, GroupRequest};
 use crate::model::migration::MoveOptions;
 use crate::model::shared_storage::Way;
-use crate::model::sleep::Tally;
-use crate::model::{ClusterId, Command, MoveRequest, Name, Placement, Rejection, Share, Tenant, TenantId, Timestamp, place_in};
+use crate::model::{ClusterId, Command, MoveRequest, Name, Placement, Rejection, Tenant, TenantId, Timestamp};
 use crate::rules::group::{Trial, as_one_tenant, groups_of, may_have_companions, other_names, possible_members};
 use crate::rules::maintenance::Schedule;
 use crate::rules::migration::{check_stop, refused};
@@ -213,11 +212,7 @@ impl WorkingCopy {
     /// Reserves the places of all members until the command that begins their moves is applied.
     pub(super) fn reserve_group(&mut self, state: &State, members: Members) -> Vec<(TenantId, Placement)> {
         let reserve = |(member, (placement, route)): (Tenant, Target)| {
-            // A sleeper leaves room for the next sleeper, as it will when the command is applied.
-            if place_in(&member, placement.cluster).is_none_or(|place| place.share != Share::Full) {
-                state.shift_share(&mut self.ledger, &member, placement.cluster, Tally::plus);
-            }
-            self.reserve_target(&member, &placement, route);
+            self.reserve_target(state, &member, &placement, route);
             (member.id, placement)
         };
         members.into_iter().map(reserve).collect()

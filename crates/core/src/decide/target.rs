@@ -6,6 +6,7 @@ use super::working_copy::Counted;
 use crate::ledger::Ledger;
 use crate::model::migration::Side;
 use crate::model::shared_storage::Way;
+use crate::model::sleep::Tally;
 use crate::model::{Binding, Cluster, ClusterId, FeatureLevel, Placement, Rejection, Share, Tenant, TenantSpec, place_in, places};
 use crate::rules::group::{left_by_companions, may_have_companions};
 use crate::rules::migration::{
@@ -21,10 +22,14 @@ pub(super) type Target = (Placement, Route);
 
 impl WorkingCopy {
     /// Reserves a tenant's new place, and counts its move, until the command that begins the move is applied.
-    pub(super) fn reserve_target(&mut self, tenant: &Tenant, placement: &Placement, route: Route) {
+    pub(super) fn reserve_target(&mut self, state: &State, tenant: &Tenant, placement: &Placement, route: Route) {
         let reserved = Counted { spec: tenant.spec.clone(), share: Share::Full, cluster: placement.cluster, shard: placement.shard };
         // A tenant that moves back in its soak time still counts in full in its target.
         let held = place_in(tenant, placement.cluster).filter(|place| place.share == Share::Full);
+        if held.is_none() {
+            // A sleeper leaves room for the next sleeper, as it will when the command is applied.
+            state.shift_share(&mut self.ledger, tenant, placement.cluster, Tally::plus);
+        }
         self.hold(tenant.id, held.map(|place| Counted::in_place(tenant, place)), reserved);
         self.moves.proposed(tenant.id, route);
     }

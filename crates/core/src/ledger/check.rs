@@ -94,7 +94,7 @@ impl Ledger {
 
     fn resource_refusals(&self, wanted: [u64; RESOURCE_COUNT], cluster: ClusterId, site: &Site, refusals: &mut Vec<Refusal>) {
         for resource in Resource::ALL {
-            let (wanted, limit) = (wanted[resource as usize], site.limit[resource as usize]);
+            let (wanted, limit) = (wanted[resource as usize], site.limit_without_credit(resource));
             let free = self.free(resource, cluster, site);
             if wanted > free {
                 refusals.push(Refusal::Resource { resource, wanted, free, limit });

@@ -32,7 +32,7 @@ pub enum Refusal {
         wanted: u64,
         /// The unused part of the limit.
         free: u64,
-        /// The cluster's limit, overcommit included.
+        /// The cluster's limit with overcommit, and without the credit for sleepers.
         limit: u64,
     },
     /// The tenant's largest pod would not fit even on an empty node.

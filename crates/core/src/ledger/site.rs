@@ -79,6 +79,11 @@ impl Site {
         Self { limit, credit, ..self }
     }
 
+    /// The limit that refusals show. The credit is left out, because no machine has that room.
+    pub(crate) fn limit_without_credit(&self, resource: Resource) -> u64 {
+        self.limit[resource as usize].saturating_sub(self.credit.get(resource))
+    }
+
     /// The state of the cluster without the ledger's sums. It is never `Overfull`, because only the sums show this state.
     pub(crate) fn state(&self) -> ClusterState {
         if self.spec.draining {

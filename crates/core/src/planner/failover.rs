@@ -65,7 +65,7 @@ impl<'a> Survivors<'a> {
         let restart = if tenant.phase.is_deleted() {
             Err("it has been deleted".to_owned())
         } else {
-            self.copies.get(&tenant.id).copied().map_or_else(|| self.place(cache, ledger, &tenant.spec, companions), Ok)
+            self.copies.get(&tenant.id).copied().map_or_else(|| self.place(cache, ledger, tenant, companions), Ok)
         };
         self.outcome(tenant, restart)
     }
@@ -81,15 +81,17 @@ impl<'a> Survivors<'a> {
         &mut self,
         cache: &mut PlacementCache,
         ledger: &mut Ledger,
-        spec: &'a TenantSpec,
+        tenant: &'a Tenant,
         companions: &[Tenant],
     ) -> Result<ClusterId, String> {
+        let spec = &tenant.spec;
         let name = |cluster| self.state.cluster_name(cluster).to_owned();
         let limited = with_room_for(self.state, (ledger, &*self), spec, companions);
         let placement = limited
             .and_then(|limited| schedule::place(cache, ledger, &*self, &limited))
             .map_err(|none| describe_reason(&none.reason, &name))?;
         ledger.add(spec, Share::Full, placement.cluster, placement.shard);
+        self.state.add_share_after_loss(ledger, tenant, placement.cluster);
         self.placed.add(&spec.name, placement.cluster, placement.shard);
         self.arrivals.entry(placement.cluster).or_default().push(spec);
         Ok(placement.cluster)

@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 
 use super::conflict::{Operation, check_free};
-use super::migration::{changes_shape, mounts_lost_volume, update_wait};
+use super::migration::{UpdateWait, changes_shape, mounts_lost_volume, update_wait};
 use super::{check_quota_with, find_class, short_volumes};
 use crate::ledger::{Ledger, Refusal};
 use crate::model::spare::SPARE_OWNER;
@@ -55,9 +55,11 @@ pub(crate) fn check_update(state: &State, ledger: &Ledger, tenant: &Tenant, spec
     match tenant.phase {
         Phase::Pending { .. } | Phase::Releasing { .. } | Phase::Retained { .. } | Phase::Purging { .. } => Ok(()),
         Phase::Bound { binding, .. } => check_update_in(state, ledger, tenant, spec, binding),
-        Phase::Moving(_) if !changes_shape(&tenant.spec, spec) => {
-            check_lost_share(state, ledger, tenant, &Tenant { spec: spec.clone(), ..tenant.clone() })
-        }
+        Phase::Moving(_) if !changes_shape(&tenant.spec, spec) => match update_wait(state, ledger, tenant, spec) {
+            // Only the end of a share can need room here.
+            Some(wait @ UpdateWait::Room(_)) => Err(in_use(Kind::Tenant, spec.name.as_str(), wait.to_string())),
+            Some(_) | None => check_lost_share(state, ledger, tenant, &Tenant { spec: spec.clone(), ..tenant.clone() }),
+        },
         Phase::Moving(moving) => match update_wait(state, ledger, tenant, spec) {
             Some(wait) => Err(in_use(Kind::Tenant, spec.name.as_str(), wait.to_string())),
             None => check_update_in(state, ledger, tenant, spec, moving.serving()),
@@ -93,7 +95,7 @@ pub(super) fn check_sizes_in(
 }
 
 /// Admits a change like greater requests if it makes a sleeper or a hibernated tenant count in full. The source of a move that is switched
-/// is not checked, because the tenant does not start there.
+/// is left to [`update_wait`].
 fn check_lost_share(state: &State, ledger: &Ledger, before: &Tenant, after: &Tenant) -> Result<(), Rejection> {
     if state.level() < FeatureLevel::ADMITTED_SHARES || !state.has_share(before) || state.keeps_share(before, after) {
         return Ok(());
@@ -174,10 +176,21 @@ fn check_own_place(state: &State, ledger: &Ledger, tenant: &Tenant, after: &Tena
     if state.level() >= FeatureLevel::ADMITTED_SHARES {
         state.recount_share(&mut without, tenant, after);
     }
-    match without.check_limits(&after.spec, binding.cluster, binding.shard) {
-        Ok(()) => Ok(()),
-        Err(refusal) => Err(Rejection::Unplaceable { reason: refusal_reason(binding.cluster, refusal) }),
+    let Err(mut refusal) = without.check_limits(&after.spec, binding.cluster, binding.shard) else { return Ok(()) };
+    if let Refusal::Resource { resource, wanted, free, limit } = &mut refusal {
+        let credit = without.credit(binding.cluster).get(*resource);
+        if state.level() < FeatureLevel::ADMITTED_SHARES {
+            // The rejection is stored, and earlier levels store the limit with the credit.
+            *limit = without.limit(binding.cluster).get(*resource);
+        } else {
+            // The tenant's own credit lessens what it needs. As free room, it could exceed the limit.
+            let mut others = ledger.clone();
+            state.remove_share(&mut others, tenant);
+            let own = credit.saturating_sub(others.credit(binding.cluster).get(*resource));
+            (*wanted, *free) = (wanted.saturating_sub(own), free.saturating_sub(own));
+        }
     }
+    Err(Rejection::Unplaceable { reason: refusal_reason(binding.cluster, refusal) })
 }
 
 /// The refusal of one cluster, as an encoded reason.

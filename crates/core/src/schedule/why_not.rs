@@ -159,7 +159,7 @@ impl ExactCheck<'_, '_> {
     }
 
     fn shortfall(&self, cluster: ClusterId, site: &Site, resource: Resource) -> Shortfall {
-        let (wanted, limit) = (self.wanted[resource as usize], site.limit[resource as usize]);
+        let (wanted, limit) = (self.wanted[resource as usize], site.limit_without_credit(resource));
         Shortfall { cluster, resource, wanted, free: self.ledger.free(resource, cluster, site), limit }
     }
 

@@ -128,19 +128,34 @@ impl State {
 
     /// Gives a copy of the ledger the credits that a tenant's clusters would have after a change of the tenant.
     pub(crate) fn recount_share(&self, ledger: &mut Ledger, before: &Tenant, after: &Tenant) {
-        let clusters = |tenant| places(tenant).into_iter().filter(|place| place.share == Share::Full).map(|place| place.binding.cluster);
-        clusters(before).for_each(|cluster| self.shift_share(ledger, before, cluster, Tally::minus));
-        clusters(after).for_each(|cluster| self.shift_group(ledger, self.group_after(before, after), after, cluster, Tally::plus));
+        self.remove_share(ledger, before);
+        counting_clusters(after).for_each(|cluster| self.shift_group(ledger, self.group_after(before, after), after, cluster, Tally::plus));
+    }
+
+    /// Takes the credits that a tenant earns out of a copy of the ledger.
+    pub(crate) fn remove_share(&self, ledger: &mut Ledger, tenant: &Tenant) {
+        counting_clusters(tenant).for_each(|cluster| self.shift_share(ledger, tenant, cluster, Tally::minus));
+    }
+
+    /// Like [`Self::shift_share`], for the arrival of a tenant that has lost its cluster. A sleeper starts there, and counts in full.
+    pub(crate) fn add_share_after_loss(&self, ledger: &mut Ledger, tenant: &Tenant, cluster: ClusterId) {
+        self.shift_group(ledger, group_of(tenant.spec.desired, None), tenant, cluster, Tally::plus);
+    }
+
+    /// Like [`Self::shift_share`], for an arrival in a cluster of `pool`. The cluster may exist only in `ledger`.
+    pub(crate) fn add_share_in_pool(&self, ledger: &mut Ledger, spec: &TenantSpec, cluster: ClusterId, pool: &Name) {
+        let Some(share) = self.pool(pool.as_str()).map(|pool| pool.spec.sleep_share).filter(|share| *share < FULL_SHARE) else { return };
+        // An expected tenant or a group is no stored tenant, whatever its name is.
+        let stored = self.tenant(spec.name.as_str()).filter(|tenant| tenant.spec == *spec);
+        if let Some(group) = stored.and_then(|tenant| group_of(spec.desired, self.sleep_of(tenant.id))) {
+            shift(ledger, (group, share), spec, cluster, Tally::plus);
+        }
     }
 
     fn shift_group(&self, ledger: &mut Ledger, group: Option<Group>, tenant: &Tenant, at: ClusterId, change: fn(Tally, Tally) -> Tally) {
-        let Some((group, share)) = group.map(|group| (group, self.sleep_share(at))).filter(|(_, share)| *share < FULL_SHARE) else {
-            return;
-        };
-        let mut sleepers = ledger.sleepers(at);
-        let tally = group(&mut sleepers);
-        *tally = change(*tally, Tally::of(tenant.spec.requests.total));
-        ledger.set_sleepers(at, sleepers, share);
+        if let Some(counted) = group.map(|group| (group, self.sleep_share(at))).filter(|(_, share)| *share < FULL_SHARE) {
+            shift(ledger, counted, &tenant.spec, at, change);
+        }
     }
 
     /// Gives a copy of the ledger the sleepers that count in a cluster now.
@@ -199,6 +214,18 @@ impl State {
             problems.push("sums of the sleepers".to_owned());
         }
     }
+}
+
+fn shift(ledger: &mut Ledger, (group, share): (Group, u32), spec: &TenantSpec, at: ClusterId, change: fn(Tally, Tally) -> Tally) {
+    let mut sleepers = ledger.sleepers(at);
+    let tally = group(&mut sleepers);
+    *tally = change(*tally, Tally::of(spec.requests.total));
+    ledger.set_sleepers(at, sleepers, share);
+}
+
+/// The clusters that count more of a tenant than its storage.
+fn counting_clusters(tenant: &Tenant) -> impl Iterator<Item = ClusterId> {
+    places(tenant).into_iter().filter(|place| place.share == Share::Full).map(|place| place.binding.cluster)
 }
 
 /// Whether a tenant's sleep record is still valid after a change. A deleted sleeper keeps its record as long as it counts in full: otherwise

@@ -1,25 +1,33 @@
 //! The share with which sleepers count, its recommendation, and clusters in which too many wake.
 
-use super::plan_fleet::{act, apply, id_of, made, set_rebalancer};
-use super::renting_fleet::{cloud, deliver, join, orders, pass, put_cloud};
+use super::plan_fleet::{act, apply, control, home_of, id_of, made, set_rebalancer, store};
+use super::renting_fleet::{burst, cloud, deliver, join, orders, pass, put_cloud};
 use crate::common::sleep::*;
 use crate::common::*;
 use roadstead_core::decide::forecast_drain;
-use roadstead_core::model::plan::{Purpose, RebalancerMode};
+use roadstead_core::model::capacity::CapacityAsk;
+use roadstead_core::model::migration::{MoveOptions, Stage};
+use roadstead_core::model::plan::{PlanControl, Purpose, RebalancerMode};
 use roadstead_core::model::rollout::{BasisPoints, Cohort, RolloutOptions};
 use roadstead_core::model::sleep::{Activity, ShareAdvice};
 use roadstead_core::model::{
-    Ask, ClusterSpec, ClusterState, Command, Desired, Done, Millis, ObservedPhase, Outcome, Rejection, SUPPORTED_LEVEL, TenantSpec,
+    Ask, ClusterSpec, ClusterState, Command, Desired, Done, EgressPrice, FeatureLevel, Millis, ObservedPhase, Outcome, PoolSpec, Rejection,
+    SUPPORTED_LEVEL, TenantSpec,
 };
 use roadstead_core::rules::rollout::select;
 use roadstead_core::rules::sleep::{share_advice, too_many_awake};
+use roadstead_core::schedule::describe_reason;
 
 const DAY_S: u64 = 24 * 3600;
 
 /// `c0` has room for four awake tenants, and its pool has the share 25. The tenants `t0`, `t1`... sleep there.
 fn dense_fleet(sleepers: u32) -> Fleet {
+    dense_fleet_at(SUPPORTED_LEVEL, sleepers)
+}
+
+fn dense_fleet_at(level: FeatureLevel, sleepers: u32) -> Fleet {
     let mut fleet = Fleet::with_clusters(1, 100, 400);
-    fleet.command(Command::RaiseLevel { level: SUPPORTED_LEVEL });
+    fleet.command(Command::RaiseLevel { level });
     fleet.must(put_share(25));
     for tenant in (0..sleepers).map(|number| format!("t{number}")) {
         assert!(matches!(fleet.place(&tenant), Done::Placed { .. }), "{tenant} finds no room");
@@ -208,4 +216,83 @@ fn the_forecast_the_plan_and_the_moves_of_a_drain_fit_sleepers_into_an_equal_clu
     act(&mut fleet);
     let states = super::plan_fleet::states(&fleet, "p");
     assert!(fleet.moving().len() > 4 && states.iter().all(|state| !state.contains("no longer")), "{states:?}");
+}
+
+#[test]
+fn a_waiting_tenant_is_shown_the_limit_without_the_credit_for_sleepers() {
+    let mut fleet = dense_fleet(13);
+    // Only a cluster that lacks a single resource is shown with numbers.
+    let mut machines = capacity(10_000);
+    machines.allocatable.cpu.0 = 400;
+    fleet.must(Ask::Report(Box::new(report("c0", Some(machines), Vec::new()))));
+    fleet.place("new");
+    let why = describe_reason(&fleet.tenant("new").reason, &|_| String::new());
+    assert!(why.ends_with("needs 100m of cpu, but only 75m of 400m is free"), "{why}");
+}
+
+#[test]
+fn a_refused_update_counts_sleepers_with_the_share_and_earlier_levels_keep_their_numbers() {
+    let levels = [(SUPPORTED_LEVEL, "150m of cpu, but only 125m of 400m"), (FeatureLevel(24), "600m of cpu, but only 200m of 1300m")];
+    for (level, expected) in levels {
+        let mut fleet = dense_fleet_at(level, 12);
+        let mut large = class("large", 100);
+        large.requests.total.cpu.0 = 600;
+        fleet.must(Ask::PutClass { class: Box::new(large) });
+        let spec = Box::new(TenantSpec { version: "large".to_owned(), ..fleet.tenant("t0").spec });
+        let Rejection::Unplaceable { reason } = fleet.refused(Ask::UpdateTenant { spec, expected: None }) else { panic!("another cause") };
+        let why = describe_reason(&reason, &|_| String::new());
+        assert!(why.contains(expected), "{why}");
+    }
+}
+
+#[test]
+fn a_failover_and_its_plan_count_hibernated_tenants_with_the_share_and_sleepers_in_full() {
+    for (desired, fitting) in [(Desired::Hibernated, 12), (Desired::Running, 4)] {
+        let mut fleet = dense_fleet(12);
+        (0..12).for_each(|number| assert!(update(&mut fleet, &format!("t{number}"), |spec| spec.desired = desired)));
+        fleet.add_cluster(cluster("c1", 100), 400);
+        fleet.command(Command::MarkSilent { cluster: id_of(&fleet, "c0") });
+        let (plan, target) = (made(&fleet, Purpose::Failover { cluster: name("c0") }), id_of(&fleet, "c1"));
+        fleet.must(store(plan.clone()));
+        fleet.must(control("p", PlanControl::FailOver { accepts_loss: true }));
+        act(&mut fleet);
+        let (ledger, outlook) = (fleet.state.ledger(), plan.cluster(target).expect("a target"));
+        assert_eq!((outlook.tenants_after, ledger.tenants(target)), (fitting, fitting));
+        assert_eq!(outlook.share_after_ppm, ledger.dominant_share_ppm(target));
+    }
+}
+
+#[test]
+fn a_drain_rents_for_the_share_of_sleepers_and_for_the_arrival_of_the_last_one() {
+    let mut fleet = dense_fleet(8);
+    fleet.support_moves();
+    let spec = PoolSpec { sleep_share: 25, ..burst("aws") };
+    fleet.must(Ask::Capacity(CapacityAsk::PutPool { spec, egress: EgressPrice(0), cloud: Some(Box::new(cloud())), expected: None }));
+    fleet.must(Ask::DrainCluster { name: name("c0"), stop: false });
+    pass(&mut fleet, 1);
+    // One node holds the share of all eight, and four nodes their whole requests.
+    assert!(matches!(orders(&fleet)[..], [("aws-1", _, 2)]), "{:?}", orders(&fleet));
+    join(&mut fleet, "aws-1");
+    fleet.support_moves();
+    fleet.limit_moves(UNLIMITED_MOVES);
+    deliver(&mut fleet, "aws-1");
+    pass(&mut fleet, 10);
+    assert_eq!(fleet.state.ledger().tenants(id_of(&fleet, "aws-1")), 8);
+}
+
+#[test]
+fn the_end_of_a_share_waits_for_a_full_source_until_that_can_become_an_old_copy() {
+    let mut fleet = dense_fleet(13);
+    assert!(update(&mut fleet, "t1", |spec| spec.sleep_after = Some(Millis(0))));
+    fleet.add_cluster(cluster("c1", 100), 400);
+    fleet.support_moves();
+    fleet.must(Ask::MoveTenant { name: name("t0"), to: Some(name("c1")), options: MoveOptions::default() });
+    let spec = Box::new(TenantSpec { sleep_after: Some(Millis(0)), ..fleet.tenant("t0").spec });
+    carry(&mut fleet, "t0", Stage::Activate);
+    assert!(fleet.refused(Ask::UpdateTenant { spec: spec.clone(), expected: None }).to_string().contains("also counts in cluster c0"));
+    carry(&mut fleet, "t0", Stage::Soak);
+    fleet.must(Ask::UpdateTenant { spec, expected: None });
+    fleet.check();
+    assert_eq!((home_of(&fleet, "t0").as_str(), fleet.tenant("t0").old_copies.len()), ("c1", 1));
+    assert_eq!(state_of(&fleet), Some(ClusterState::Active));
 }

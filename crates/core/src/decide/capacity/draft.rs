@@ -30,7 +30,8 @@ pub(super) struct Rented<'a> {
     cluster: Cluster,
     /// What the ready nodes lack of their declared size, while `cluster` counts all nodes as declared.
     shortfall: Resources,
-    /// See [`Site::credit`].
+    /// The part of [`Site::credit`] that saves nodes. Each sleeper arrives only if there is room for its whole requests, so with the whole
+    /// credit, a node would be given back that an arrival needs.
     credit: Resources,
 }
 
@@ -60,8 +61,9 @@ impl<'a> Rented<'a> {
         Cluster { capacity, growth: GrowthRoom::default(), rented: Some(wanted), ..self.cluster.clone() }
     }
 
+    /// Whether the nodes hold this amount, from which the credit is already subtracted.
     fn holds(&self, nodes: u32, used: Resources) -> bool {
-        !used.exceeds(self.limit_of(&self.with_nodes(nodes)))
+        !used.exceeds(Resources::from_array(Site::new(&self.with_nodes(nodes), None).limit))
     }
 
     /// The limit if the nodes have their declared size. Nodes that are down for a while do not change the result.
@@ -170,10 +172,13 @@ impl<'a> Draft<'a> {
 
     /// Puts a tenant into the first rented cluster that has room. Returns false if no cluster has.
     pub(super) fn take(&mut self, spec: &TenantSpec) -> bool {
-        let found = self.rented.iter().map(|rented| rented.cluster.id).find(|id| has_room(&self.ledger, self.residents, spec, *id));
-        let Some((id, site)) = found.and_then(|id| Some((id, self.ledger.site(id)?))) else { return false };
+        let found = self.rented.iter_mut().find(|rented| has_room(&self.ledger, self.residents, spec, rented.cluster.id));
+        let Some((site, rented)) = found.and_then(|rented| Some((self.ledger.site(rented.cluster.id)?, rented))) else { return false };
+        let id = rented.cluster.id;
+        rented.credit = rented.credit.saturating_add(spec.requests.total).least(site.credit);
         let shard = self.ledger.first_shard_with_room(id, site.spec.max_shards).unwrap_or(ShardId(0));
         self.ledger.add(spec, Share::Full, id, shard);
+        self.state.add_share_in_pool(&mut self.ledger, spec, id, rented.pool);
         true
     }
 
@@ -202,7 +207,7 @@ impl<'a> Draft<'a> {
     fn grow(&mut self, index: usize, spec: &TenantSpec, limits: Limits) -> Result<(), Option<Obstacle>> {
         let rented = &self.rented[index];
         let (id, pool, cloud, before) = (rented.cluster.id, rented.pool, rented.cloud, rented.nodes);
-        let used = self.ledger.used(id).saturating_add(spec.requests.total);
+        let used = self.ledger.used(id).saturating_add(spec.requests.total).saturating_sub(self.ledger.credit(id));
         if !rented.holds(cloud.max_nodes, used) {
             return Err(None);
         }

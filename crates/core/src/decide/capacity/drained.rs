@@ -13,7 +13,7 @@ use crate::model::plan::RebalancerMode;
 use crate::model::shared_storage::Way;
 use crate::model::sleep::Tally;
 use crate::model::{EventKind, FeatureLevel, Millis, Name, Phase, Share, Tenant, TenantId, TenantSpec, Timestamp};
-use crate::rules::conflict::held_by_trouble;
+use crate::rules::conflict::{Engagement, Operation, is_prevented_by};
 use crate::rules::group::{Trial, as_one_tenant, groups_of, may_have_companions};
 use crate::rules::maintenance::Schedule;
 use crate::rules::migration::check_movable;
@@ -130,7 +130,10 @@ impl WorkingCopy {
             let trial = Trial::new(state, ledger.clone(), &residents, &group);
             match state.clusters().find_map(|cluster| Some((cluster.id, trial.fit(cluster.id).ok()?))) {
                 Some((cluster, shards)) => {
-                    shards.into_iter().for_each(|(member, shard)| ledger.add(&group[member].spec, Share::Full, cluster, shard))
+                    for (member, shard) in shards {
+                        ledger.add(&group[member].spec, Share::Full, cluster, shard);
+                        state.shift_share(&mut ledger, &group[member], cluster, Tally::plus);
+                    }
                 }
                 None => {
                     // Under a member's name, the terms of the other members would keep the group out of every rented cluster.
@@ -168,6 +171,7 @@ fn needs_only_room(state: &State, tenant: &Tenant, way: Option<Way>) -> bool {
     let Ok(source) = check_movable(state, tenant) else { return false };
     let takes_part =
         state.cluster_by_id(source.cluster).is_some_and(|cluster| !cluster.silent) && state.move_obstacle(source.cluster).is_none();
+    // A drain leaves every queued move to the queue, but a move without a target can use the rented room too.
     let has_target = state.queued_move(tenant.id).is_some_and(|queued| queued.to.is_some());
     // Without this check, a tenant that can never move would cause a purchase for each attempt.
     let is_obstructed = || {
@@ -177,7 +181,7 @@ fn needs_only_room(state: &State, tenant: &Tenant, way: Option<Way>) -> bool {
     };
     takes_part
         && !has_target
-        && held_by_trouble(state, tenant).is_none()
+        && !is_prevented_by(state, tenant, Operation::Drain, Engagement::HeldByTrouble)
         && way.unwrap_or_else(|| way_of_next_move(state, tenant)) != Way::Reattach
         && !is_obstructed()
 }

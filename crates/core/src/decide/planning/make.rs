@@ -370,6 +370,8 @@ fn outlooks(state: &State, plan: &Plan, subject: Option<ClusterId>, proposal: &P
         let Some(tenant) = state.tenant_by_id(planned.id) else { continue };
         after.remove_places(&tenant.spec, &places(&tenant));
         after.add(&tenant.spec, Share::Full, planned.target, ShardId(0));
+        state.remove_share(&mut after, &tenant);
+        state.add_share_after_loss(&mut after, &tenant, planned.target);
     }
     let changes = proposal.clusters.iter().filter(|_| !plan.purpose.is_failover());
     let changes: BTreeMap<_, _> = changes.map(|change| (change.cluster, change)).collect();

@@ -50,7 +50,7 @@ pub fn update_wait(state: &State, ledger: &Ledger, tenant: &Tenant, spec: &Tenan
         Stage::Reserve | Stage::PreCopy if volumes(state, &tenant.spec) != volumes(state, spec) => return Some(UpdateWait::Volumes),
         Stage::Reserve | Stage::PreCopy | Stage::Activate | Stage::Soak | Stage::Cleanup | Stage::RollBack => {}
     }
-    let full = cluster_without_room(ledger, tenant, spec)?;
+    let full = cluster_without_room(state, ledger, tenant, spec)?;
     let keeps_source = |engagement| matches!(engagement, Engagement::NeedsSource | Engagement::FullOfCopies);
     if settled_place(state, tenant).is_some() && !engagements(state, tenant).any(keeps_source) {
         return None;
@@ -58,16 +58,23 @@ pub fn update_wait(state: &State, ledger: &Ledger, tenant: &Tenant, spec: &Tenan
     Some(UpdateWait::Room(state.cluster_by_id(full)?.spec.name.clone()))
 }
 
-/// The cluster of a migration in which the tenant does not run, if the requests of `spec` do not fit there.
-pub(crate) fn cluster_without_room(ledger: &Ledger, tenant: &Tenant, spec: &TenantSpec) -> Option<ClusterId> {
+/// The cluster of a migration in which the tenant does not run, if the requests of `spec` do not fit there. After the switch,
+/// the end of a share counts like greater requests.
+pub(crate) fn cluster_without_room(state: &State, ledger: &Ledger, tenant: &Tenant, spec: &TenantSpec) -> Option<ClusterId> {
     let Phase::Moving(moving) = tenant.phase else { return None };
-    if !tenant.spec.requests.grow_to(&spec.requests) {
+    let grows = tenant.spec.requests.grow_to(&spec.requests);
+    let sharing = (state.level() >= FeatureLevel::ADMITTED_SHARES && state.has_share(tenant))
+        .then(|| Tenant { spec: spec.clone(), ..tenant.clone() });
+    let ends_share = moving.stage.is_switched() && sharing.as_ref().is_some_and(|after| !state.keeps_share(tenant, after));
+    if !grows && !ends_share {
         return None;
     }
     let other = if moving.stage.is_switched() { moving.source } else { moving.target };
     let mut without = ledger.clone();
     without.remove_places(&tenant.spec, &places(tenant));
-    without.check_limits(spec, other.cluster, other.shard).is_err().then_some(other.cluster)
+    sharing.iter().for_each(|after| state.recount_share(&mut without, tenant, after));
+    let counts_more = grows || ledger.credit(other.cluster).exceeds(without.credit(other.cluster));
+    (counts_more && without.check_limits(spec, other.cluster, other.shard).is_err()).then_some(other.cluster)
 }
 
 /// [`update_wait`] for another version of the tenant's class. `None` also if the tenant can never get this version.
