@@ -75,6 +75,23 @@ pub struct Sleeper {
     /// The open order to sleep, and when it arrived.
     order: Option<(Revision, Timestamp)>,
     without_gate: Option<Timestamp>,
+    /// What was last seen to run, and when it replaced another run.
+    run: Option<(Run, Timestamp)>,
+}
+
+/// When one of these changes, the agent's reports begin the proof of the version again, even if the tenant was never seen as unready.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Run {
+    class_set_at: Option<Revision>,
+    rendering: Option<u64>,
+    restarts: u64,
+}
+
+impl Run {
+    fn of(seen: &TenantSeen) -> Self {
+        let restarts = seen.restarts.values().copied().map(u64::from).sum();
+        Self { class_set_at: seen.class_mark.as_ref().map(|mark| mark.set_at), rendering: seen.rendering, restarts }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -113,7 +130,7 @@ impl Sleeper {
             true => SleepStage::Asleep { is_stopped: seen.stopped, turn: None },
             false => SleepStage::Awake { used_at: now, ready_at: now, has_gate: true },
         };
-        Self { stage, answered: Revision::default(), order: None, without_gate: None }
+        Self { stage, answered: Revision::default(), order: None, without_gate: None, run: None }
     }
 
     #[must_use]
@@ -146,6 +163,9 @@ impl Sleeper {
         let has_work = uses.next_run.is_some_and(|run| run <= now.after(BEFORE_RUN)) || known.is_some_and(|(seen, _)| seen.has_running_job);
         let is_running = known.map(|(_, condition)| *condition == Condition::Running);
         self.without_gate = (uses.gate != GateState::Ready).then(|| self.without_gate.unwrap_or(now));
+        if let Some(run) = known.map(|(seen, _)| Run::of(seen)) {
+            self.run = Some((run, self.run.map_or(Timestamp(0), |(last, since)| if last == run { since } else { now })));
+        }
         let is_answered = match &mut self.stage {
             SleepStage::Waking { since } => {
                 let is_over = is_running == Some(true) || now.since(*since) >= WAKING_LASTS;
@@ -175,8 +195,9 @@ impl Sleeper {
                     None => now.since((*used_at).max(*ready_at)) >= uses.after.max(SHORTEST_IDLE),
                 };
                 // A roll-out counts a version as tried only if the tenant was reported as ready with it.
+                let proves_since = self.run.map_or(*ready_at, |(_, since)| since.max(*ready_at));
                 let is_proved = |seen: &TenantSeen| {
-                    seen.class_mark.is_none() || now.since(*ready_at) >= Millis(seen.time_to_prove.0 + REPORTED_WITHIN.0)
+                    seen.class_mark.is_none() || now.since(proves_since) >= Millis(seen.time_to_prove.0 + REPORTED_WITHIN.0)
                 };
                 let can_stop = known.is_some_and(|(seen, _)| may_stop(wanted, seen) && is_proved(seen));
                 let is_kept_awake = is_running == Some(true) && known.is_some_and(|(seen, _)| !may_stop(wanted, seen));

@@ -193,6 +193,18 @@ fn a_tenant_that_was_ordered_to_wake_stays_awake_until_the_answer_has_arrived() 
 }
 
 #[test]
+fn a_version_that_arrives_without_a_visible_restart_gets_its_own_time_to_prove() {
+    let mut case = Case::new(false);
+    (case.seen.time_to_prove, case.uses.after) = (Millis::from_secs(8), Millis::from_secs(1));
+    for version in [1, 2] {
+        case.seen.class_mark = Some(ClassMark { set_at: epoch(version), class: format!("shop@{version}") });
+        case.wanted.restore.class_set_at = epoch(version);
+        assert_eq!(case.after(12), Decided::Awake, "version {version}");
+    }
+    assert_eq!(case.after(2), Decided::Asleep);
+}
+
+#[test]
 fn a_tenant_with_a_short_idle_time_stays_awake_until_its_proof_can_be_reported() {
     let mut case = Case::new(false);
     case.seen.class_mark = Some(ClassMark { set_at: epoch(1), class: "shop@2".to_owned() });
