@@ -71,10 +71,9 @@ impl Rebalance {
             print_note!("warning: {warning}");
         }
         let Some(waiting) = waiting else {
-            if (moves.is_empty() || !self.dry_run)
-                && let Some(crowded) = Fleet::read(&client).await?.crowded()
-            {
-                print_note!("warning: {crowded}");
+            let fleet = Fleet::read(&client).await?;
+            for warning in fleet.crowded().filter(|_| moves.is_empty() || !self.dry_run).into_iter().chain(fleet.overfull()) {
+                print_note!("warning: {warning}");
             }
             return Ok(());
         };
@@ -87,6 +86,9 @@ impl Rebalance {
                 Fleet::read(&client).await?
             }
         };
+        for warning in after.overfull() {
+            print_note!("warning: {warning}");
+        }
         if let Some(crowded) = after.crowded() {
             return Err(Failure::failed(crowded).hint("`roadstead move TENANT --dry-run` shows what keeps a tenant where it is"));
         }
@@ -148,6 +150,12 @@ impl Fleet {
         Some(crowded.collect::<Vec<_>>().join("; ")).filter(|message| !message.is_empty())
     }
 
+    /// A warning for each cluster that exceeds a hard limit. Such a cluster may have fewer tenants than its mark.
+    fn overfull(&self) -> impl Iterator<Item = String> {
+        let overfull = self.clusters.iter().filter(|cluster| cluster.status.as_ref().is_some_and(|status| status.overfull));
+        overfull.map(|it| format!("cluster/{} is Overfull, but this command only counts tenants; see `roadstead plan rebalance`", it.name))
+    }
+
     /// The unfinished and troubled moves out of clusters above their mark, which an interrupted command may have begun. Held moves wait for
     /// an operator. Fails if a tenant returns to such a cluster.
     fn earlier_moves(&self) -> Result<Vec<v1::Migration>, Failure> {
@@ -159,5 +167,21 @@ impl Fleet {
             return Err(Failure::failed(format!("tenant/{tenant} returns to {target}")).hint(format!("see why: roadstead events {tenant}")));
         }
         Ok(open().filter(|it| is_crowded(&it.source) && (!is_done(it) || it.in_trouble)).cloned().collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_overfull_cluster_below_its_mark_is_named() {
+        let cluster = |(name, overfull): (&str, bool)| v1::Cluster {
+            name: name.to_owned(),
+            status: Some(v1::ClusterStatus { overfull, ..Default::default() }),
+            ..Default::default()
+        };
+        let fleet = Fleet { migrations: Vec::new(), clusters: [("a", false), ("b", true)].map(cluster).into() };
+        assert!(matches!(&Vec::from_iter(fleet.overfull())[..], [only] if only.starts_with("cluster/b is Overfull")));
     }
 }
