@@ -25,7 +25,8 @@ pub struct ClassSleep {
 
 impl ClassSleep {
     /// [`crate::apply`] uses this function, so its results never change.
-    pub(crate) fn of(template: &str) -> Self {
+    #[must_use]
+    pub fn of(template: &str) -> Self {
         let field = |name| json_member(json_member(template, "sleep")?, name);
         let has_idle_time = field("after").is_some_and(|after| !after.starts_with("\"never\""));
         let skips_versions = field("skipVersions").is_some_and(|value| value.starts_with("true"));

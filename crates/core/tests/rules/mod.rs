@@ -56,6 +56,7 @@ mod rollouts;
 mod secrets;
 mod sleeping;
 mod density;
+mod class_sleep;
 mod spares;
 mod spending;
 mod spill_steps;
