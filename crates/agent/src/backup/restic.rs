@@ -38,6 +38,8 @@ const ALLOWED: [&str; 4] = ["AWS_", "AZURE_", "GOOGLE_", "RESTIC_CACERT"];
 const FILES: [&str; 2] = ["GOOGLE_APPLICATION_CREDENTIALS", "RESTIC_CACERT"];
 /// The only variables of this process that restic gets.
 const INHERITED: [&str; 4] = ["PATH", "HTTPS_PROXY", "HTTP_PROXY", "NO_PROXY"];
+/// The only folder in which the agent's container can write. restic needs a temporary file even for the few bytes of a mark.
+const IN_MEMORY: &str = "/dev/shm";
 /// The limit for the first line of output. restic itself retries an unreachable store for a quarter of an hour.
 const QUICK: Duration = Duration::from_secs(120);
 /// How restic reports that it repeats its first request.
@@ -136,6 +138,11 @@ impl Drop for Running {
 impl Restic<'_> {
     /// Returns the output without the lines about progress.
     pub(super) async fn run(&self, arguments: &[&str], input: &[u8]) -> Result<Vec<u8>, Error> {
+        Ok(self.run_noting_damage(arguments, input).await?.0)
+    }
+
+    /// Also returns whether restic has passed over a snapshot that it cannot read.
+    pub(super) async fn run_noting_damage(&self, arguments: &[&str], input: &[u8]) -> Result<(Vec<u8>, bool), Error> {
         let (verb, (mut command, _files)) = (arguments[0], self.command()?);
         let child = command.args(arguments).spawn().map_err(|error| {
             Error::of(format!("restic cannot be started: {error}; install version 0.18 or newer, from https://restic.net or conda-forge"))
@@ -172,7 +179,7 @@ impl Restic<'_> {
         };
         let status = status.ok_or_else(|| Error::of(format!("the store cannot be reached: {}", messages(&errors))))?;
         let why = match status.code() {
-            Some(0) => return Ok(output),
+            Some(0) => return Ok((output, String::from_utf8_lossy(&errors).contains(DAMAGED_SNAPSHOT))),
             Some(WRONG_PASSWORD) => NO_KEY.to_owned(),
             Some(NO_REPOSITORY) => {
                 "its repository is gone: put it back; for new backups, you can also give the tenant another store".to_owned()
@@ -226,7 +233,7 @@ impl Restic<'_> {
         command.env("GOMAXPROCS", std::thread::available_parallelism().map_or(1, |cores| cores.get().min(MAX_THREADS)).to_string());
         match self.scratch {
             Some(scratch) => command.env("TMPDIR", scratch).env("RESTIC_CACHE_DIR", scratch.join("restic")),
-            None => command.arg("--no-cache"),
+            None => command.envs(Path::new(IN_MEMORY).is_dir().then_some(("TMPDIR", IN_MEMORY))).arg("--no-cache"),
         };
         command.arg("--json").current_dir(self.folder).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         Ok((command, files))
