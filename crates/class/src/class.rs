@@ -179,6 +179,28 @@ impl Class {
         self.objects.iter().filter(outside).any(|object| object.body.to_string().contains("tenant.uid"))
     }
 
+    /// The resources that may stand for the same outside thing in a clone as in its original, as in `DBInstance/db`. Their `spec` contains
+    /// nothing that differs between these tenants.
+    pub fn shared_with_clones(&self) -> impl Iterator<Item = String> {
+        let differs = |text: &str| {
+            let mut expressions = text.split("{{").skip(1).filter_map(|rest| rest.split("}}").next());
+            expressions.any(|it| ["tenant.uid", "tenant.name", "namespace"].iter().any(|own| it.contains(own)))
+        };
+        self.outside_resources().filter(move |it| !differs(&it.body["spec"].to_string())).map(manifests::named)
+    }
+
+    /// A resource that keeps a tenant from moving if its controller adds a finalizer.
+    #[must_use]
+    pub fn undeclared_resource(&self) -> Option<String> {
+        let (annotation, harmless) = crate::outside::HARMLESS_DELETION;
+        self.outside_resources().find(|it| it.body["metadata"]["annotations"][annotation] != harmless).map(manifests::named)
+    }
+
+    fn outside_resources(&self) -> impl Iterator<Item = &Object> {
+        let custom = self.objects.iter().filter(|it| crate::outside::may_reach_outside(&it.api_version, &it.kind));
+        custom.filter(|object| self.template.operator_volumes.iter().all(|it| it.created_by != manifests::named(object)))
+    }
+
     /// The names of the originals that each cluster needs for the class's copied secrets.
     pub fn copied_originals(&self) -> impl Iterator<Item = &str> {
         self.template

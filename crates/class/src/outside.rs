@@ -54,7 +54,8 @@ pub(crate) fn warnings(rendered: &Rendered, findings: &mut Findings) {
         if may_reach_outside(&id.api_version, &id.kind) && body["metadata"]["annotations"][annotation] != harmless {
             let problem = format!(
                 "{id}: a move deletes its old copy, and a finalizer could then delete what it stands for, such as a cloud's database. With a \
-                 finalizer, tenants cannot move: make its controller keep that thing, and add the annotation {annotation}: {harmless}"
+                 finalizer, tenants cannot move, and keep the resource if a version renames or drops it: make its controller keep that \
+                 thing, and add the annotation {annotation}: {harmless}"
             );
             findings.add("spec.manifests", problem);
         }

@@ -79,6 +79,7 @@ fn an_intent_stays_the_same() {
         replaces_orphan: false,
         has_unlisted_data: true,
         stops_for_restore: true,
+        shares_outside: true,
         sleep: Some(v1::SleepIntent { after: duration(0), asleep: true, order: v1::SleepOrder::Wake.into(), order_revision: revision(8) }),
         spare: None,
         deny_egress: false,

@@ -151,6 +151,9 @@ async fn only_a_purge_deletes_a_resource_with_an_unknown_finalizer() -> Result<(
     set_metadata(&databases, "manual", json!({"finalizers": null})).await?;
     world.step_until("the old copy is deleted", &left, || is_deleted(&world, "moved")).await?;
 
+    a_dropped_resource_stays_until_it_is_declared_harmless(&world).await?;
+    an_orphan_is_guarded_for_a_resource_that_its_class_lacks(&world).await?;
+
     // A removal deletes a resource that has a `patch` step ahead of the namespace.
     let mut job = with_database(&world, 2, "purged").await?;
     let patch = StopPatch { target: "DBInstance/main".to_owned(), with: json!({"spec": {"size": 0}}), until: None };
@@ -160,7 +163,37 @@ async fn only_a_purge_deletes_a_resource_with_an_unknown_finalizer() -> Result<(
     assert_eq!(resources(&world, "purged", DATABASE).get("main").await?.metadata.deletion_timestamp, None);
     set_metadata(&all, "purged", json!({"annotations": {OUTSIDE_ANNOTATION: null}})).await?;
     left.intent.copy.iter_mut().for_each(|copy| copy.is_purged = true);
+    left.intent.restore.shares_outside = true;
+    world.until_refused(&left, "original, clone or restored copy").await?;
+    left.intent.restore.shares_outside = false;
     world.step_until("a purge deletes the old copy", &left, || is_deleted(&world, "purged")).await
+}
+
+async fn an_orphan_is_guarded_for_a_resource_that_its_class_lacks(world: &World) -> Result<()> {
+    let mut job = with_workloads(world, 4, "orphan", vec![resource("orphan", 4, SCALER)]);
+    world.until_condition(&job, &Condition::Running).await?;
+    let metadata = json!({"name": "manual", "finalizers": ["example.com/finalizer"]});
+    let body = json!({"apiVersion": "rds.services.k8s.aws/v1", "kind": "DBInstance", "metadata": metadata});
+    resources(world, "orphan", DATABASE).create(&PostParams::default(), &from_value(body)?).await?;
+    job.intent.role = Role::Stopped;
+    let is_guarded = || async { Ok(namespaces(world).get("orphan").await?.annotations().contains_key(OUTSIDE_ANNOTATION)) };
+    world.step_until("the namespace is guarded", &job, is_guarded).await
+}
+
+async fn a_dropped_resource_stays_until_it_is_declared_harmless(world: &World) -> Result<()> {
+    let (mut job, databases) = (with_database(world, 3, "updated").await?, resources(world, "updated", DATABASE));
+    world.change(&mut job, |rendered| rendered.parts.extend([(Part::Workloads, vec![resource("updated", 3, SCALER)])]));
+    until("a warning names the resource", || async {
+        let warning = world.kube.observe(&job)?.warning.unwrap_or_default();
+        ensure!(warning.starts_with("DBInstance/main is kept"), "{warning}");
+        Ok(())
+    })
+    .await?;
+    world.until_condition(&job, &Condition::Running).await?;
+    let is_pruned = || async { anyhow::Ok(databases.get("main").await?.metadata.deletion_timestamp.is_some()) };
+    assert!(!is_pruned().await?);
+    set_metadata(&databases, "main", json!({"annotations": {HARMLESS_DELETION.0: HARMLESS_DELETION.1}})).await?;
+    world.step_until("the resource is pruned", &job, is_pruned).await
 }
 
 #[tokio::test]

@@ -63,7 +63,9 @@ fn resources_that_may_delete_something_outside_and_unknown_scalers_are_named() {
             format!("{{apiVersion: {api}, kind: {kind}, metadata: {{name: x, annotations: {{{annotations}}}}}, spec: {{{spec}}}}}");
         let class = class_of(roomy(), &manifest).unwrap();
         assert_eq!(check(&class), []);
-        warnings(&class).iter().map(ToString::to_string).collect::<Vec<_>>().concat()
+        let text = warnings(&class).iter().map(ToString::to_string).collect::<Vec<_>>().concat();
+        assert_eq!(class.undeclared_resource().is_some(), text.contains("finalizer"));
+        text
     };
     let (harmless, scales) = ("moves.roadstead.dev/deletion: harmless", "scaleTargetRef: {name: web}");
     assert!(named("rds.services.k8s.aws/v1alpha1", "DBInstance", "", "").contains("DBInstance/x: a move deletes its old copy"));
@@ -72,6 +74,16 @@ fn resources_that_may_delete_something_outside_and_unknown_scalers_are_named() {
     assert_eq!(named("rds.services.k8s.aws/v1alpha1", "DBInstance", harmless, ""), "");
     assert_eq!(named("keda.sh/v1alpha1", "ScaledObject", "", scales), "");
     assert_eq!(named("postgresql.cnpg.io/v1", "Pooler", "", ""), "");
+}
+
+#[test]
+fn a_clone_may_share_a_resource_that_is_not_named_by_its_tenant() {
+    let shared = |identifier: &str| {
+        let manifest =
+            format!("{{apiVersion: rds.example.com/v1, kind: DBInstance, metadata: {{name: db}}, spec: {{id: '{identifier}'}}}}");
+        class_of(roomy(), &manifest).unwrap().shared_with_clones().collect::<String>()
+    };
+    assert_eq!(["namespace", "{{ tenant.owner }}", "db-{{ tenant.uid }}"].map(shared), ["DBInstance/db", "DBInstance/db", ""]);
 }
 
 #[test]

@@ -27,6 +27,20 @@ impl Applier<'_> {
         let (extras, since) = (Extras { origin: Some(origin), earlier, ..Extras::default() }, self.state.wall_clock(time));
         self.state.records.backups.insert(id, Backups { extras, since, repository, ..Backups::default() });
         data_uid.into_iter().for_each(|uid| self.state.set_data_uid(id, uid));
+        if self.state.level() >= FeatureLevel::RETURNING_TENANTS {
+            match origin {
+                Origin::CloneOf(original) => self.state.join_family(id, original, false),
+                Origin::Gone => self.state.join_family(id, data_uid.unwrap_or(id), true),
+            }
+            self.touch_purged_relatives(id);
+        }
+        if matches!(new.source, Source::RepositoryV2 { .. }) {
+            self.state.skip_uids_of_lost_fleets(since);
+        }
+        // A spare of a new fleet may have got this UID, and would pass it on to another owner.
+        if let Some(spare) = data_uid.and_then(|uid| self.state.tenant_by_id(uid)).filter(|it| it.spec.is_spare()) {
+            let _is_purged_already = self.release_tenant(&spare.spec.name, true, None);
+        }
         for (name, keys) in secrets {
             self.change_secrets(id, |secrets| _ = secrets.given.insert(name, StoredSecret { version, time, keys, copies: Vec::new() }));
         }
@@ -51,6 +65,13 @@ impl Applier<'_> {
                 (uid, record.map(|it| it.extras.earlier.clone()).unwrap_or_default())
             }
             (_, Origin::Gone) => (None, Vec::new()),
+        }
+    }
+
+    /// Call this when a tenant begins or ceases to live. If no relative lives, that decides what their purges may delete.
+    pub(super) fn touch_purged_relatives(&mut self, id: TenantId) {
+        if !self.state.has_living_relative(id) {
+            self.state.relatives(id).collect::<Vec<_>>().into_iter().for_each(|other| self.touch_places(other));
         }
     }
 
@@ -85,7 +106,8 @@ impl Applier<'_> {
         let stays = |tenant: &Tenant| self.state.backup_policy(&tenant.spec).is_none_or(|policy| Some(&policy.store) == store);
         let heir = self.state.tenant_by_id(id).filter(|tenant| inherits && stays(tenant)).map(|tenant| tenant.spec.name);
         self.change_backups(id, |it| {
-            let continued = |(old, heir): (Repository, Name)| Repository { name: continuation(&old.name, &heir, now), ..old };
+            let restored = it.newest.as_ref().map_or(now, |point| point.time);
+            let continued = |(old, heir): (Repository, Name)| Repository { name: continuation(&old.name, restored, &heir, now), ..old };
             it.repository = it.repository.take().zip(heir).map(continued);
             it.newest = it.newest.as_ref().filter(|_| it.repository.is_some()).map(Point::as_inherited);
             (it.extras.origin, it.since) = (None, now);

@@ -109,6 +109,8 @@ pub struct RestoreGuard {
     pub stops_for_restore: bool,
     /// The value of `tenant.uid` in the class, if the tenant has the data of another tenant.
     pub data_uid: Option<TenantId>,
+    /// Whether the tenant is purged, and a living tenant with data of the same origin may use what its custom resources stand for.
+    pub shares_outside: bool,
 }
 
 impl TenantIntent {
@@ -125,11 +127,17 @@ impl TenantIntent {
         is_own_side && matches!(self.role, Role::Run | Role::Stopped)
     }
 
-    /// Whether the tenant outlives its objects in this cluster, so that their deletion must not reach anything outside. False only in a purge.
+    /// Whether the tenant outlives its objects in this cluster. False only in a purge.
     #[must_use]
     pub fn lives_on(&self) -> bool {
         let is_left_behind = |copy: &CopyIntent| (copy.side == Side::Target) != copy.stage.is_switched() && !copy.is_purged;
         self.role != Role::Absent || self.copy.as_ref().is_some_and(is_left_behind)
+    }
+
+    /// Whether the deletion of the tenant's objects in this cluster must not reach anything outside, because a living tenant may use it.
+    #[must_use]
+    pub fn keeps_outside(&self) -> bool {
+        self.lives_on() || self.restore.shares_outside
     }
 
     /// Whether the cluster only has the old copy of a tenant that was switched to another cluster.

@@ -87,6 +87,7 @@ pub fn of_tenant(state: &State, tenant: &Tenant, cluster: ClusterId) -> Option<T
             has_unlisted_data: volumes.is_empty() && known.iter().any(|(_, uid)| *uid == VolumeUid::OPERATED),
             // Older agents do not run a tenant with this field, so it is left out if the class cannot use it.
             data_uid: state.data_uid_of(tenant.id).filter(|_| class.is_some_and(|class| class.template.contains("uid"))),
+            shares_outside: tenant.phase.is_purged() && state.may_share_outside(tenant.id),
         },
     })
 }

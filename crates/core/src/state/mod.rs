@@ -7,7 +7,7 @@
 //!
 //! - Stored data: `store`, `tenants`, `history`, `by_hostname` and `packed` (tenants and their indexes), `facts` (reading parts of a packed
 //!   tenant), `fleet` (clusters and pools), `classes`, `records` (small maps), `requests` (request ids), `principals`, `sleeper_sums`.
-//! - Queries of other modules and crates: `read`, `rollouts`, `plans`, `groups`, `secrets`, `sleep`, `capacity`.
+//! - Queries of other modules and crates: `read`, `rollouts`, `plans`, `groups`, `secrets`, `backups`, `families`, `sleep`, `capacity`.
 //! - The whole state: `snapshot`, `build` (from a snapshot), `restore` (from a backup), `check` (invariants).
 //! - The types of the maps: `digest`, `digest_map`, `record_map`, `sorted`.
 
@@ -28,6 +28,7 @@ mod plans;
 mod groups;
 mod secrets;
 mod backups;
+mod families;
 mod sleep;
 mod sleeper_sums;
 mod capacity;

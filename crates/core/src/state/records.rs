@@ -8,7 +8,7 @@ use super::digest_map::Digested;
 use super::record_map::{AnyMap, Record, RecordMap};
 use crate::codec::{self, CodecError};
 use crate::model::approval::RemovalApproval;
-use crate::model::backup::{Backups, DataUid, Kept, LostPlace, Store};
+use crate::model::backup::{Backups, DataUid, Family, Kept, LostPlace, Store};
 use crate::model::capacity::{
     Account, BilledCurrency, Cloud, DemandHour, FillHistory, Forecast, Hour, Order, OrderNumber, RoomAtHome, Segment,
 };
@@ -237,6 +237,10 @@ records! {
     kept_backups: TenantId => Kept, tag 157, section 157, of [Tenant];
     /// Clones, and tenants that have returned from a store.
     data_uids: TenantId => DataUid, tag 175, section 175, of [Tenant];
+    /// Where the data of these tenants began.
+    families: TenantId => Family, tag 176, section 176, of [Tenant];
+    /// The entries of `families`, by first tenant and member.
+    family_members: (TenantId, TenantId) => Family, tag 177, section 177, of [];
     /// Orphans from these places or earlier ones are stopped.
     lost_places: TenantId => LostPlace, tag 152, section 152, of [Tenant];
     /// Tenants that may sleep. Change it only with [`super::State::put_sleep`].

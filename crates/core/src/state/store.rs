@@ -140,6 +140,7 @@ impl State {
     pub(crate) fn remove_tenant(&mut self, id: TenantId) -> Option<Tenant> {
         let before = self.tenants.remove(id)?;
         self.recount_sleeper(Some(&before), None);
+        self.leave_family(id);
         self.records.remove_all_of(&Parent::Tenant(id));
         self.update_derived(Some(&before), None);
         Some(before)

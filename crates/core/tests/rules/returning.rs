@@ -5,7 +5,8 @@ use crate::common::backups::*;
 use crate::common::*;
 use roadstead_core::model::backup::{BackupCommand, Consistency, NewTenant, News, Point, RestoreStage, Source};
 use roadstead_core::model::plan::{PlanControl, Purpose};
-use roadstead_core::model::{Ask, ClassVersion, Command, Incarnation, Revision, TenantId};
+use roadstead_core::model::spare::{Per, Spares};
+use roadstead_core::model::{Ask, ClassVersion, Command, Incarnation, Millis, Revision, TenantId};
 use roadstead_core::rules::backup::gaps;
 use roadstead_core::rules::intent::of_tenant;
 
@@ -56,9 +57,64 @@ fn a_returned_tenant_and_its_clone_name_their_data_by_the_first_uid() {
         let intent = of_tenant(&fleet.state, &tenant, tenant.phase.binding().unwrap().cluster).unwrap();
         assert_eq!((intent.data_uid(), intent.id), (OLD_UID, tenant.id));
     }
+    assert_eq!(["twin", "other"].map(|it| fleet.state.shares_data_uid(fleet.tenant(it).id)), [true, false]);
     assert!(fleet.tenant("twin").id > OLD_UID, "no later tenant gets that UID");
     let twin = record_of(&fleet, "twin");
     assert_eq!((twin.repository, twin.newest, twin.extras.earlier), (None, None, Vec::new()));
+}
+
+fn add_clone(fleet: &mut Fleet, original: &str, clone: &str) {
+    let (source, point) = (Source::Tenant(name(original)), record_of(fleet, original).newest.expect("a backup"));
+    fleet.must(ask(BackupCommand::Create(Box::new(NewTenant { source, spec: spec(clone), point }))));
+    write(fleet, clone);
+}
+
+fn purge(fleet: &mut Fleet, tenant: &str) {
+    fleet.must(Ask::ReleaseTenant { name: name(tenant), purge: true, expected: None });
+}
+
+/// Whether the agent keeps the tenant's outside resources, and the generation of that intent.
+fn keeps_outside(fleet: &Fleet, tenant: &str) -> (bool, Revision) {
+    let tenant = fleet.tenant(tenant);
+    let cluster = tenant.phase.binding().expect("placed").cluster;
+    (of_tenant(&fleet.state, &tenant, cluster).expect("an intent").keeps_outside(), fleet.state.generation(cluster))
+}
+
+#[test]
+fn a_purge_keeps_outside_resources_until_the_original_and_all_clones_are_purged() {
+    for [first, second, last] in [["other", "twin", "third"], ["twin", "third", "other"]] {
+        let mut fleet = fleet_with_template("");
+        add_clone(&mut fleet, "other", "twin");
+        add_clone(&mut fleet, "other", "third");
+        for tenant in [first, second] {
+            purge(&mut fleet, tenant);
+            assert!(keeps_outside(&fleet, tenant).0, "{tenant}");
+        }
+        purge(&mut fleet, last);
+        assert_eq!([first, second, last].map(|it| keeps_outside(&fleet, it)), [(false, fleet.state.revision()); 3]);
+    }
+}
+
+#[test]
+fn an_unfinished_purge_keeps_the_outside_resources_of_a_tenant_that_returns_meanwhile() {
+    let mut fleet = fleet_with_template("");
+    let (data_uid, point) = (Some(fleet.tenant("other").id), record_of(&fleet, "other").newest.unwrap());
+    purge(&mut fleet, "other");
+    assert!(!keeps_outside(&fleet, "other").0);
+    let (secrets, inherited) = (Vec::new(), Vec::new());
+    let source = Source::RepositoryV2 { store: name("vault"), name: "other.key".to_owned(), secrets, data_uid, inherited };
+    fleet.must(ask(BackupCommand::Create(Box::new(NewTenant { source, spec: spec("back"), point }))));
+    assert_eq!(keeps_outside(&fleet, "other"), (true, fleet.state.revision()));
+}
+
+#[test]
+fn the_purge_of_a_returned_tenant_or_its_clone_keeps_what_another_fleet_may_use() {
+    let mut fleet = returned();
+    add_clone(&mut fleet, "back", "twin");
+    for tenant in ["back", "twin"] {
+        purge(&mut fleet, tenant);
+    }
+    assert!(keeps_outside(&fleet, "back").0 && keeps_outside(&fleet, "twin").0);
 }
 
 #[test]
@@ -105,4 +161,28 @@ fn tenants_without_a_backup_or_with_a_live_one_are_counted() {
     fleet.must(news(&fleet, "a", News::Made("a".to_owned(), snapshot)));
     fleet.must(Ask::ReleaseTenant { name: name("bare"), purge: false, expected: None });
     assert_eq!(counted(&fleet), (Vec::new(), 0));
+}
+
+#[test]
+fn a_spare_with_the_uid_of_a_returning_tenant_is_replaced() {
+    let mut fleet = fleet_with_template("{{ tenant.uid }}");
+    let class = ClassVersion { spares: Some(Spares { count: 1, per: Per::Pool }), ..class("spared", 100) };
+    fleet.must(Ask::PutClass { class: Box::new(class) });
+    fleet.tend_spares();
+    let (uid, secrets, inherited) = (fleet.spares()[0].id, Vec::new(), Vec::new());
+    let source = Source::RepositoryV2 { store: name("vault"), name: "back.key".to_owned(), secrets, data_uid: Some(uid), inherited };
+    let point = point(Revision::default(), fleet.time);
+    fleet.must(ask(BackupCommand::Create(Box::new(NewTenant { source, spec: spec("back"), point }))));
+    assert!(fleet.spares().iter().all(|spare| spare.id != uid));
+    fleet.check();
+}
+
+#[test]
+fn no_tenant_after_a_return_gets_the_uid_of_one_that_stays_in_the_store() {
+    let mut fleet = fleet_with_template("{{ tenant.uid }}");
+    fleet.time = fleet.time.after(Millis::from_secs(24 * 3600));
+    fleet.must(from_store(&fleet, "back", "named"));
+    add_tenant(&mut fleet, "new", "c3");
+    assert!(fleet.tenant("new").id.0 > OLD_UID.0 + 1_000_000);
+    fleet.check();
 }

@@ -3,12 +3,14 @@
 //! These answers only inform the caller early. The agents check every move again in the stage `Reserve`, and nothing is copied before that
 //! check.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use roadstead_api::v1;
 use roadstead_class::Class;
 use roadstead_core::decide::{MoveForecast, forecast_move};
 use roadstead_core::model::migration::{MoveCheck, MoveOptions, Side, StopLimits};
+use roadstead_core::model::plan::Plan;
 use roadstead_core::model::shared_storage::{Choice, ReattachIntent, Way};
 use roadstead_core::model::{ClusterId, Kind, Name, Rejection, Tenant, obstacle_sentence};
 use roadstead_core::rules::intent;
@@ -71,6 +73,20 @@ pub fn class_obstacle(state: &State, tenant: &Tenant) -> Option<String> {
     let class = Class::parse(state.class(tenant.spec.class.as_str(), &tenant.spec.version)?).ok()?;
     let volume = class.block_volumes().next()?;
     Some(format!("its volume {volume} is a block device, and only volumes with files can be copied to another cluster"))
+}
+
+/// Names a planned move that its agent may refuse. A plan asks no agent, and only the agent sees finalizers.
+pub(super) fn note_on_finalizers(state: &State, plan: &Plan) -> Option<String> {
+    let mut by_class = BTreeMap::new();
+    let mut concerned = plan.moves.iter().filter(|_| !plan.purpose.is_failover()).filter_map(|planned| {
+        let spec = state.tenant_by_id(planned.id)?.spec;
+        let find = || Class::parse(state.class(spec.class.as_str(), &spec.version)?).ok()?.undeclared_resource();
+        let resource = by_class.entry((spec.class.clone(), spec.version.clone())).or_insert_with(find).clone()?;
+        Some((spec.name, resource))
+    });
+    let (name, resource) = concerned.next()?;
+    let more = Some(concerned.count()).filter(|more| *more > 0).map(|more| format!("; further tenants like it: {more}"));
+    Some(format!("{name} cannot move if {resource} has a finalizer, which `roadstead move --dry-run` checks{}", more.unwrap_or_default()))
 }
 
 /// What a move would do.

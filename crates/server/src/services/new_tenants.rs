@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use roadstead_api::v1;
 use roadstead_class::Class;
 use roadstead_core::model::backup::{BackupCommand, NewTenant, Source};
-use roadstead_core::model::{Ask, FeatureLevel, Principal};
+use roadstead_core::model::{Ask, FeatureLevel, Principal, TenantSpec};
 use roadstead_core::state::State;
 use roadstead_wire::backup::{store, tenant_of_repository};
 use roadstead_wire::check::Check;
@@ -20,12 +20,14 @@ use super::dry_run::StateCopy;
 /// How many tenants a trial creates before it lets the leader place them. Otherwise they would reach the limit for pending tenants.
 const PLACED_TOGETHER: usize = 32;
 
-/// Lets a clone keep its original's `tenant.uid` if that is safe. Returns the warnings for the caller.
+/// Lets a clone keep its original's `tenant.uid` if it may need that, and that is safe. Returns the warnings for the caller.
 pub(super) fn prepare(state: &State, request: &v1::CloneTenantRequest, new: &mut NewTenant) -> Vec<String> {
     let class = state.class(new.spec.class.as_str(), &new.spec.version);
     let uses = |name: &str| class.is_some_and(|class| class.template.contains(name));
-    let reaches_outside = uses("tenant.uid") && class.and_then(|it| Class::parse(it).ok()).is_none_or(|it| it.names_outside_by_uid());
+    let parsed = class.and_then(|it| Class::parse(it).ok());
+    let reaches_outside = uses("tenant.uid") && parsed.as_ref().is_none_or(Class::names_outside_by_uid);
     if let Source::Tenant(original) = &new.source
+        && (uses("tenant.uid") || uses("tenant["))
         && !reaches_outside
         && state.level() >= FeatureLevel::RETURNING_TENANTS
     {
@@ -34,7 +36,15 @@ pub(super) fn prepare(state: &State, request: &v1::CloneTenantRequest, new: &mut
     let is_clone = !request.original.is_empty();
     let is_renamed = is_clone || tenant_of_repository(&request.repository) != Some(request.tenant.as_str());
     let keeps_uid = matches!(new.source, Source::TenantWithUid(_) | Source::RepositoryV2 { data_uid: Some(_), .. });
+    let is_uid_taken = |uid| {
+        let other = state.tenant_by_id(uid).filter(|other| state.data_uid_of(other.id).is_none_or(|own| own == uid));
+        other.is_some_and(|other| other.spec.owner != new.spec.owner && !other.spec.is_spare())
+    };
     let all = [
+        (
+            uses("tenant.uid") && matches!(new.source, Source::RepositoryV2 { data_uid: Some(uid), .. } if is_uid_taken(uid)),
+            "a tenant of another owner has the same `tenant.uid`: both share whatever their classes name by it outside of their namespaces",
+        ),
         (
             is_clone && request.allow_egress.is_none() && !new.spec.deny_egress,
             "the clone has the original's secrets, and can reach the original's outside services: set `allow_egress` to choose",
@@ -46,7 +56,18 @@ pub(super) fn prepare(state: &State, request: &v1::CloneTenantRequest, new: &mut
             "it takes over the outside resources that its class names by `tenant.uid`, even if the original still runs",
         ),
     ];
-    all.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| text.to_owned()).collect()
+    let shared = parsed.iter().filter(|_| is_renamed).flat_map(Class::shared_with_clones).map(|id| {
+        format!("{id} is not named by `tenant.uid`: if it stands for something outside, such as a database, it takes the original's over")
+    });
+    all.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| text.to_owned()).chain(shared).collect()
+}
+
+/// Why a tenant must not change to the version in `spec`: it would get the outside resources of a tenant with the same `tenant.uid`.
+pub(super) fn refusal_of_shared_uid(state: &State, spec: &TenantSpec) -> Option<String> {
+    let present = state.tenant(spec.name.as_str()).filter(|tenant| state.shares_data_uid(tenant.id))?.spec;
+    let names_outside = |it: &TenantSpec| Some(Class::parse(state.class(it.class.as_str(), &it.version)?).ok()?.names_outside_by_uid());
+    let why = "it shares `tenant.uid` with another tenant, and this version names an outside resource by it: purge the clone";
+    (names_outside(spec)? && !names_outside(&present)?).then(|| why.to_owned())
 }
 
 /// Declares the stores and classes on a copy of the state, creates the tenants, and lets the leader place them.

@@ -17,7 +17,7 @@ use tracing::{info, warn};
 
 use super::change::ChangeCall;
 use super::context::Context;
-use super::move_checks::class_obstacle;
+use super::move_checks::{class_obstacle, note_on_finalizers};
 
 /// The consistency of the reads that follow a change.
 const LINEARIZABLE: i32 = v1::Consistency::Linearizable as i32;
@@ -54,6 +54,7 @@ impl Plans {
         let make = move || {
             let mut made = make_at(&frozen, &order, seed, now, class_obstacle).map_err(|why| no_plan(&why))?;
             super::failover_notes::add(&frozen, &mut made);
+            made.notes.extend(note_on_finalizers(&frozen, &made));
             Ok(made)
         };
         let made = self.context.heavy(make).await?;

@@ -28,6 +28,7 @@ use super::change::ChangeCall;
 use super::class_checks::{check_values_with, schema_in};
 use super::context::Context;
 use super::dry_run;
+use super::new_tenants::refusal_of_shared_uid;
 
 /// The maximum number of tenants in one call of `GetReplacedVersions`.
 const MAX_NAMES: usize = 1000;
@@ -300,7 +301,9 @@ fn find<'a>(state: &'a State, class: &Name) -> Result<&'a Rollout, ApiError> {
 fn refusal_of_values(state: &State) -> impl FnMut(&TenantSpec) -> Option<String> + '_ {
     let mut schemas = BTreeMap::new();
     move |spec| match schemas.entry(spec.version.clone()).or_insert_with(|| schema_in(state, spec)) {
-        Ok(schema) => check_values_with(schema, spec).err().map(|error| error.message().to_owned()),
+        Ok(schema) => {
+            check_values_with(schema, spec).err().map(|error| error.message().to_owned()).or_else(|| refusal_of_shared_uid(state, spec))
+        }
         Err(error) => Some(error.message().to_owned()),
     }
 }

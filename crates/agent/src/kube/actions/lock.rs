@@ -39,7 +39,11 @@ impl TenantWork<'_> {
         if self.lacks_lock() {
             let mut resources = self.existing(Part::Workloads).into_iter();
             let outside = resources.find(|(id, live)| live.has_unknown_finalizer && !self.has_operator_claims(id));
-            let annotations = json!({OUTSIDE_ANNOTATION: outside.map(|(id, _)| id.to_string())});
+            let outside = match outside {
+                Some((id, _)) => Some(id),
+                None => Box::pin(self.outside_of_orphan()).await,
+            };
+            let annotations = json!({OUTSIDE_ANNOTATION: outside.map(|id| id.to_string())});
             self.mark_namespace(json!({"labels": {STOPPED_LABEL: "true"}, "annotations": annotations}), STOP_MANAGER).await?;
         }
         if let Some(pod) = self.unrecorded_writer() {

@@ -1,4 +1,4 @@
-//! Finds the custom resources whose deletion might delete something outside of the cluster that the tenant still uses.
+//! Finds the custom resources whose deletion might delete something outside of the cluster that a tenant still uses.
 //!
 //! The watches know only the objects of classes, and may lag behind. So this module asks the API server for all custom resources in the
 //! namespace: those that people have added, and those that other resources own, are deleted with the namespace too.
@@ -10,6 +10,7 @@ use futures::{StreamExt, stream};
 use kube::Api;
 use kube::api::{ApiResource, DynamicObject, ListParams, ObjectMeta};
 use roadstead_class::{HARMLESS_DELETION, ObjectId, may_reach_outside};
+use roadstead_core::model::Role;
 use roadstead_core::reconcile::Part;
 use tokio::time::{Instant, timeout_at};
 
@@ -43,17 +44,26 @@ impl TenantWork<'_> {
         Ok(self.with_unknown_finalizers(Some(Instant::now() + CHECK_WITHIN)).await?.iter().map(obstacle).collect())
     }
 
-    /// Fails if the tenant lives on, and the deletion of its namespace might reach outside.
+    /// A resource with an unknown finalizer, if the stop may be that of an orphan, which an operator deletes. No error holds a stop up.
+    pub(super) async fn outside_of_orphan(&self) -> Option<ObjectId> {
+        let (intent, limit) = (&self.desired.intent, Instant::now() + CHECK_WITHIN);
+        if intent.role != Role::Stopped || intent.copy.is_some() || intent.sleeps() {
+            return None;
+        }
+        timeout_at(limit + CHECK_WITHIN, self.with_unknown_finalizers(Some(limit))).await.ok()?.ok()?.into_iter().next()
+    }
+
+    /// Fails if the deletion of the namespace might reach something outside that a living tenant uses.
     pub(super) async fn check_outside(&self) -> Result<(), Failed> {
-        if !self.desired.intent.lives_on() {
+        if !self.desired.intent.keeps_outside() {
             return Ok(());
         }
-        self.with_unknown_finalizers(None).await?.first().map_or(Ok(()), |id| Err(refusal(id)))
+        self.with_unknown_finalizers(None).await?.first().map_or(Ok(()), |id| Err(refusal(id, self.desired.intent.lives_on())))
     }
 
     /// Like [`Self::check_outside`], for the deletion of one resource with the objects that it owns.
     pub(super) async fn check_outside_of(&self, id: &ObjectId) -> Result<(), Failed> {
-        if !self.desired.intent.lives_on() || self.has_operator_claims(id) || !may_reach_outside(&id.api_version, &id.kind) {
+        if !self.desired.intent.keeps_outside() || self.has_operator_claims(id) || !may_reach_outside(&id.api_version, &id.kind) {
             return Ok(());
         }
         self.check_outside().await
@@ -105,11 +115,16 @@ fn is_same_kind(one: &ObjectId, other: &ObjectId) -> bool {
     one.kind == other.kind && api_group(&one.api_version) == api_group(&other.api_version)
 }
 
-fn refusal(id: &ObjectId) -> Failed {
+fn refusal(id: &ObjectId, lives_on: bool) -> Failed {
     let (annotation, harmless) = HARMLESS_DELETION;
+    let (user, otherwise) = if lives_on {
+        ("the tenant", "")
+    } else {
+        ("the tenant's original, clone or restored copy", "; or delete the resource, if no other tenant uses that")
+    };
     Failed::Refused(format!(
-        "{id} is kept, because its finalizer might delete what the tenant still uses: in this cluster, make its controller keep that, and \
-         annotate it with {annotation}={harmless}"
+        "{id} is kept, because its finalizer might delete what {user} still uses: in this cluster, make its controller keep that, and \
+         annotate it with {annotation}={harmless}{otherwise}"
     ))
 }
 

@@ -141,6 +141,7 @@ pub(crate) fn compare(cluster: &ClusterState, desired: &DesiredTenant, namespace
     seen.warning = seen.warning.take().or_else(|| routes::missing_https(cluster, ns, rendered?).or(rendered?.warnings.first().cloned()));
     seen.warning = seen.warning.take().or_else(|| old_pods::warning(cluster, ns, rendered?, false));
     seen.warning = seen.warning.take().or_else(|| unread::outdated_pod(cluster, ns, rendered?));
+    seen.warning = seen.warning.take().or_else(|| old_pods::kept_resource(cluster, ns, rendered?));
     for part in Part::ALL {
         let part_seen = match rendered {
             Some(rendered) => comparison.part(desired, rendered, part),

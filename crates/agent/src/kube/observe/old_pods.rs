@@ -1,9 +1,9 @@
 //! Finds what Kubernetes does not replace in time, or not at all: pods and objects of an earlier class version or run.
 
-use roadstead_class::{Manifest, ObjectId, Rendered, reads_if_present, scales};
+use roadstead_class::{HARMLESS_DELETION, Manifest, ObjectId, Rendered, reads_if_present, scales};
 use roadstead_core::reconcile::Part;
 
-use super::ownership::may_delete;
+use super::ownership::{may_delete, may_delete_outside};
 use crate::kube::object::LiveObject;
 use crate::kube::object::pods::SlimPod;
 use crate::kube::store::{ClusterState, NamespaceState};
@@ -16,7 +16,8 @@ pub(super) fn are_kept(cluster: &ClusterState, ns: &NamespaceState, rendered: &R
     rendered.part(Part::Workloads).any(|manifest| cluster.object(ns, &manifest.id).is_some_and(|live| live.keeps_any_old_pod))
 }
 
-/// The objects of a part that are no longer rendered, still exist and may be deleted. What a kept pod may need for its next start stays.
+/// The objects of a part that are no longer rendered, still exist and may be deleted. What a kept pod may need for its next start stays,
+/// and so does a [`kept_resource`].
 pub(crate) fn prunable<'a>(
     cluster: &'a ClusterState,
     ns: &'a NamespaceState,
@@ -25,7 +26,21 @@ pub(crate) fn prunable<'a>(
 ) -> impl Iterator<Item = (ObjectId, &'a LiveObject)> {
     let stale = ns.recorded().into_iter().flat_map(move |record| record.stale(part, rendered));
     let unneeded = stale.filter(|id| !(USED_BY_PODS.contains(&id.kind.as_str()) && are_kept(cluster, ns, rendered)));
-    unneeded.filter_map(|id| cluster.object(ns, &id).filter(|live| may_delete(&id, live)).map(|live| (id, live)))
+    unneeded.filter_map(|id| {
+        cluster.object(ns, &id).filter(|live| may_delete(&id, live) && !may_delete_outside(ns, &id, live)).map(|live| (id, live))
+    })
+}
+
+/// Names a resource that is no longer rendered, and stays because of its finalizer. A renamed resource, or the next version, may stand for
+/// the same database, and no backup contains that database.
+pub(super) fn kept_resource(cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered) -> Option<String> {
+    let is_kept = |id: &ObjectId| cluster.object(ns, id).is_some_and(|live| may_delete(id, live) && may_delete_outside(ns, id, live));
+    let id = ns.recorded()?.stale(Part::Workloads, rendered).find(is_kept)?;
+    let (annotation, harmless) = HARMLESS_DELETION;
+    Some(format!(
+        "{id} is kept although the class no longer has it, because its finalizer might delete what the tenant still uses: make its \
+         controller keep that, and annotate it with {annotation}={harmless}; or delete the resource, if no tenant needs that"
+    ))
 }
 
 /// Names a pod that a StatefulSet keeps with an earlier template. With `only_untried`, the pod counts only if it leaves the tenant's version

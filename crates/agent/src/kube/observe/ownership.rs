@@ -53,6 +53,11 @@ pub(crate) fn is_tenant_volume(desired: &DesiredTenant, name: &str, claim: &Live
     }
 }
 
+/// Whether the deletion of a resource might delete something outside of the cluster. An operator with claims keeps its data in the cluster.
+pub(crate) fn may_delete_outside(ns: &NamespaceState, id: &ObjectId, live: &LiveObject) -> bool {
+    live.has_unknown_finalizer && ns.recorded().is_none_or(|record| !record.operated.contains(&id.to_string()))
+}
+
 /// Whether the agent may delete an object that it has created. Claims are only deleted with their namespace.
 pub(crate) fn may_delete(id: &ObjectId, live: &LiveObject) -> bool {
     id.kind != "PersistentVolumeClaim" && !live.controlled && !live.deleting && !live.managed.is_empty()

@@ -12,6 +12,16 @@ pub(crate) enum DataUid {
     V1(TenantId),
 }
 
+/// Where the data of a clone or a returned tenant began. Requires the same level as [`DataUid`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Family {
+    V1 {
+        first: TenantId,
+        /// Whether the data has come from a store, so that its original may live in another fleet.
+        has_returned: bool,
+    },
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Extras {
     /// The last request for a verification.

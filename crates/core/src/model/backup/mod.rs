@@ -18,4 +18,4 @@ pub use point::{Cause, Consistency, Point};
 pub use record::{Backups, News, Repository, Restore, RestoreStage};
 pub use settings::{BackupPolicy, Keep, Store, StoreSpec};
 
-pub(crate) use extras::DataUid;
+pub(crate) use extras::{DataUid, Family};
