@@ -166,6 +166,10 @@ async fn only_a_purge_deletes_a_resource_with_an_unknown_finalizer() -> Result<(
     left.intent.restore.shares_outside = true;
     world.until_refused(&left, "original, clone or restored copy").await?;
     left.intent.restore.shares_outside = false;
+    let (mut unstarted, mut declared) = (left.clone(), resource("purged", 2, DATABASE));
+    declared.body["metadata"]["annotations"][HARMLESS_DELETION.0] = json!(HARMLESS_DELETION.1);
+    world.change(&mut unstarted, |rendered| rendered.parts.extend([(Part::Workloads, vec![declared])]));
+    world.until_refused(&unstarted, "has not started with its version").await?;
     world.step_until("a purge deletes the old copy", &left, || is_deleted(&world, "purged")).await
 }
 

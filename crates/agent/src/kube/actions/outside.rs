@@ -36,6 +36,11 @@ impl TenantWork<'_> {
     pub(crate) async fn outside_obstacles(&self) -> Result<Vec<String>, Failed> {
         let (annotation, harmless) = HARMLESS_DELETION;
         let obstacle = |id: &ObjectId| {
+            if self.lacks_settings(id) {
+                return format!(
+                    "{id} has a finalizer, and gets its version's annotations only when the tenant runs: wake the tenant first"
+                );
+            }
             format!(
                 "{id} has a finalizer, so the end of the move might delete what it stands for: make its controller keep that, and annotate \
                  it with {annotation}: {harmless}"
@@ -56,14 +61,32 @@ impl TenantWork<'_> {
     /// Fails if the deletion of the namespace might reach something outside that a living tenant uses.
     pub(super) async fn check_outside(&self) -> Result<(), Failed> {
         if !self.desired.intent.keeps_outside() {
-            return Ok(());
+            return self.check_settings_arrived();
         }
         self.with_unknown_finalizers(None).await?.first().map_or(Ok(()), |id| Err(refusal(id, self.desired.intent.lives_on())))
     }
 
+    /// Whether the tenant's version declares a resource harmless, but has not reached the resource, because the tenant is stopped.
+    fn lacks_settings(&self, id: &ObjectId) -> bool {
+        let (annotation, harmless) = HARMLESS_DELETION;
+        let mut rendered = self.rendered().into_iter().flat_map(|rendered| rendered.part(Part::Workloads));
+        rendered.any(|it| it.id == *id && it.body["metadata"]["annotations"][annotation] == harmless)
+            && self.live(id).is_some_and(|live| live.has_unknown_finalizer)
+    }
+
+    /// Fails if a purge might delete what the tenant's version tells a controller to keep.
+    fn check_settings_arrived(&self) -> Result<(), Failed> {
+        let Some((id, _)) = self.existing(Part::Workloads).into_iter().find(|(id, _)| self.lacks_settings(id)) else { return Ok(()) };
+        let (annotation, harmless) = HARMLESS_DELETION;
+        Err(Failed::Refused(format!(
+            "{id} is kept, because the tenant has not started with its version, which may keep what the resource stands for: give it that \
+             version's settings, and annotate it with {annotation}={harmless}; or delete the resource"
+        )))
+    }
+
     /// Like [`Self::check_outside`], for the deletion of one resource with the objects that it owns.
     pub(super) async fn check_outside_of(&self, id: &ObjectId) -> Result<(), Failed> {
-        if !self.desired.intent.keeps_outside() || self.has_operator_claims(id) || !may_reach_outside(&id.api_version, &id.kind) {
+        if self.has_operator_claims(id) || !may_reach_outside(&id.api_version, &id.kind) {
             return Ok(());
         }
         self.check_outside().await
