@@ -11,8 +11,8 @@ use roadstead_core::model::rollout::{
 };
 use roadstead_core::model::{Millis, Tenant, TenantId, Timestamp};
 use roadstead_core::rules::rollout::{
-    Counts, Delay, Evidence, MAX_LISTED, Progress, awaited_backup, awaited_start, delay, evidence, is_stopped_by_move, left_by_restore,
-    left_by_undo, move_wait,
+    Counts, Delay, Evidence, MAX_LISTED, Progress, awaited_backup, awaited_room, awaited_start, delay, evidence, is_stopped_by_move,
+    left_by_restore, left_by_undo, move_wait,
 };
 use roadstead_core::state::State;
 
@@ -222,6 +222,7 @@ fn why(state: &State, rollout: &Rollout, progress: &Progress, now: Timestamp) ->
             let work = if rollout.is_undo { "restore" } else { "backup" };
             first_delay(state, rollout)
                 .or_else(|| Some(format!("waits for the {work} of tenant {}", awaited_backup(state, rollout)?.spec.name)))
+                .or_else(|| Some(format!("waits for room to restore the sleeper {}", awaited_room(state, rollout)?.spec.name)))
                 .or_else(|| awaited_start(state, rollout, now).as_ref().map(first_start))
                 .or_else(awaited)
                 .or_else(silent)

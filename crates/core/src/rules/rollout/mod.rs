@@ -25,7 +25,7 @@ mod unstarted;
 mod next;
 
 pub(crate) use backups::{Prepared, prepared};
-pub use backups::{awaited_backup, skip_without_backups};
+pub use backups::{awaited_backup, awaited_room, skip_without_backups};
 pub use evidence::{Evidence, evidence};
 pub use failed::{all_troubled_with, has_failed, left_by_undo, troubled_after_undo, troubled_canary, troubled_with, wakes_failed_version};
 pub use health::is_stopped_by_move;

@@ -258,6 +258,10 @@ fn change_members(state: &State, rollout: &Rollout, held: &[TenantId], now: Time
                         once_awake(state, rollout, &tenant, step)
                     }
                     (step, Ok(Prepared::Yes(_))) => Some(step),
+                    (_, Ok(Prepared::Needs(_))) if rollout.is_undo => {
+                        let is_busy = place.is_some_and(|place| busy.contains_key(&place.0));
+                        wakes.admit_restore(state, &tenant, is_busy).then_some(RolloutStep::Backup(id))
+                    }
                     (_, Ok(Prepared::Needs(_))) => Some(RolloutStep::Backup(id)),
                     (_, Ok(Prepared::Waits)) => None,
                     (_, Err(why)) => Some(RolloutStep::Skip(id, Skip::Refused(why))),

@@ -62,16 +62,26 @@ pub(super) struct Wakes(BTreeMap<ClusterId, Sleepers>);
 impl Wakes {
     /// The step that wakes a member which [`must_start`]; `None` if it is waking, or must wait until other sleepers have fallen asleep again.
     pub(super) fn wake(&mut self, state: &State, tenant: &Tenant) -> Option<RolloutStep> {
-        let (sleep, cluster) = (state.sleep_of(tenant.id).filter(|sleep| sleep.is_asleep)?, tenant.phase.binding()?.cluster);
+        let is_ordered = matches!(state.sleep_of(tenant.id).filter(|sleep| sleep.is_asleep)?.order, Some((_, Order::Wake)));
+        (self.take_room(state, tenant, |all_sleep| is_ordered || all_sleep) && !is_ordered).then_some(RolloutStep::Await(tenant.id))
+    }
+
+    /// Whether a member may get its restore, which wakes it. `is_busy` is whether other members of its cluster are being changed.
+    pub(super) fn admit_restore(&mut self, state: &State, tenant: &Tenant, is_busy: bool) -> bool {
+        !state.is_asleep(tenant.id) || self.take_room(state, tenant, |all_sleep| all_sleep && !is_busy)
+    }
+
+    /// Counts a sleeper as awake if its cluster has room, or if it `may_exceed` the room, given whether all others sleep.
+    fn take_room(&mut self, state: &State, tenant: &Tenant, may_exceed: impl Fn(bool) -> bool) -> bool {
+        let Some(cluster) = tenant.phase.binding().map(|binding| binding.cluster) else { return false };
         let (ledger, share, own) = (state.ledger(), state.sleep_share(cluster), Tally::of(tenant.spec.requests.total));
         let before = self.0.entry(cluster).or_insert_with(|| state.counted_sleepers(cluster));
         let after = Sleepers { awake: before.awake.plus(own), asleep: before.asleep.minus(own), ..*before };
         let taken = ledger.credit(cluster).saturating_sub(after.credit(share));
-        let is_ordered = matches!(sleep.order, Some((_, Order::Wake)));
-        if !is_ordered && before.awake.tenants > 0 && taken.exceeds(ledger.limit(cluster).saturating_sub(ledger.used(cluster))) {
-            return None;
+        if !may_exceed(before.awake.tenants == 0) && taken.exceeds(ledger.limit(cluster).saturating_sub(ledger.used(cluster))) {
+            return false;
         }
         *before = after;
-        (!is_ordered).then_some(RolloutStep::Await(tenant.id))
+        true
     }
 }

@@ -1,7 +1,8 @@
 //! `rollout --backup`, and its undo.
 
 use roadstead_core::model::ClassVersion;
-use roadstead_core::model::backup::News;
+use roadstead_core::model::backup::{BackupCommand, News};
+use roadstead_core::model::sleep::Activity;
 
 use super::*;
 use crate::common::backups::{add_tenant, back_up, end_stage, news, restore_of};
@@ -69,4 +70,48 @@ fn an_undo_expires_no_backup_by_the_policy_of_the_earlier_version() {
     undo(&mut fleet);
     assert_eq!(having(&fleet, "saved"), ["a"]);
     assert!(fleet.state.backup_hold(id).is_some_and(|hold| hold.below > point.revision));
+}
+
+#[test]
+fn an_undo_brings_back_the_policy_that_a_restore_has_kept() {
+    let mut fleet = fleet_of(0);
+    let point = add_tenant(&mut fleet, "a", "c0");
+    let mut longer = ClassVersion { version: "long".to_owned(), ..ClassVersion::clone(fleet.state.class("shop", "saved").unwrap()) };
+    longer.backup.as_mut().unwrap().keep.daily = 30;
+    fleet.must(Ask::PutClass { class: Box::new(longer.clone()) });
+    fleet.must(Ask::UpdateTenant { spec: Box::new(TenantSpec { version: "long".to_owned(), ..spec("a") }), expected: None });
+    fleet.must(Ask::Backup(Box::new(BackupCommand::Restore(name("a"), point))));
+    for _stage in 0..3 {
+        fleet.report_facts("a", &[("data", 1)], None);
+        end_stage(&mut fleet, "a", None);
+    }
+    start(&mut fleet, "2", cohorts("100%"));
+    pass(&mut fleet, 1);
+    assert_eq!(fleet.state.backup_policy(&fleet.tenant("a").spec), None);
+    undo(&mut fleet);
+    assert_eq!(fleet.state.backup_policy(&fleet.tenant("a").spec), longer.backup.as_ref());
+}
+
+#[test]
+fn an_undo_restores_only_the_sleepers_that_have_run_since_their_backup() {
+    let mut fleet = fleet_of(0);
+    for (tenant, activity) in [("a", Activity::Awake), ("b", Activity::Asleep)] {
+        add_tenant(&mut fleet, tenant, "c0");
+        fleet.report_sleep(tenant, activity);
+    }
+    start(&mut fleet, "2", RolloutOptions { backup: true, ..cohorts("100%") });
+    back_up(&mut fleet, "a");
+    pass(&mut fleet, 1);
+    report_ready(&mut fleet, "a", "2");
+    pass(&mut fleet, 1);
+    back_up(&mut fleet, "b");
+    pass(&mut fleet, 1);
+    assert_eq!(having(&fleet, "2"), ["a", "b"]);
+    fleet.report_sleep("a", Activity::Asleep);
+    let mut start = select_undo(&fleet.state, fleet.state.rollout_of("shop").unwrap(), |_| None);
+    start.options.backup = true;
+    fleet.must(Ask::Rollout(RolloutAsk::Start(Box::new(start))));
+    pass(&mut fleet, 1);
+    assert_eq!(["a", "b"].map(|it| fleet.state.restore_of(fleet.tenant(it).id).is_some()), [true, false]);
+    assert!(having(&fleet, "saved") == ["b"] && fleet.state.is_asleep(fleet.tenant("b").id));
 }
