@@ -219,7 +219,10 @@ pub fn backup_trouble(state: &State, tenant: &Tenant) -> Option<Trouble> {
 pub fn wire_backup_intent(state: &State, id: TenantId, cluster: ClusterId) -> Option<v1::BackupIntent> {
     let tenant = state.backups_of(id).and_then(|_| state.tenant_by_id(id))?;
     let intent = roadstead_core::rules::backup::intent(state, &tenant, cluster)?.checked_at(state.time_for_expiry(backup::wall_time()));
-    Some(crate::backup_agents::wire_intent(&intent, wire_spec(&tenant.spec)))
+    // A tenant returns from its store with this spec, which must therefore have a policy that the class version lacks.
+    let mut spec = wire_spec(&tenant.spec);
+    spec.backup = spec.backup.or_else(|| state.kept_policy(&tenant.spec).map(backup::wire_policy));
+    Some(crate::backup_agents::wire_intent(&intent, spec))
 }
 
 /// The warning for a tenant that shares a hostname with another owner. It does not name the other tenant, which the caller may not see.

@@ -46,7 +46,10 @@ async fn every_backup_of_a_busy_database_is_intact_and_the_last_one_survives_the
 
     drop(source);
     fail_over(&fleet).await.with_context(|| target.state())?;
-    bank_in(&target)?.check(&acknowledged[BACKUPS - 1]).context("after the failover")
+    bank_in(&target)?.check(&acknowledged[BACKUPS - 1]).context("after the failover")?;
+
+    fleet.run("delete tenant acme --purge")?;
+    until("the agent's pod has marked the repository", async || repository.check_marked()).await
 }
 
 /// Places the tenant in the source, and waits for its scheduled backup.

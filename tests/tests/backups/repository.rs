@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use roadstead_tests::testbed::{S3Server, programs};
 use serde_json::Value;
 use tempfile::TempDir;
@@ -28,6 +28,11 @@ impl Repository {
         let snapshots: Vec<Value> = serde_json::from_str(&listed)?;
         let tags = snapshots.iter().filter_map(|snapshot| snapshot["tags"].as_array()).flatten().filter_map(Value::as_str);
         Ok(tags.filter(|tag| tag.starts_with("backup=")).map(str::to_owned).collect())
+    }
+
+    pub(super) fn check_marked(&self) -> Result<()> {
+        ensure!(output(self.restic().args(["snapshots", "--json", "--host", "tenant.deleted"]))? != "[]", "it has no mark");
+        Ok(())
     }
 
     /// Returns a folder with these volumes of a backup.

@@ -119,7 +119,10 @@ async fn a_backup_brings_files_and_secrets_back_after_a_mistake_and_after_the_lo
     says(&refusal(&world, &["backup", "anvils", "--watch"])?, &["its repository is gone"])?;
     fs::rename(world.path("elsewhere"), &repository)?;
     forget_the_failover(&world, &service, &key).await?;
-    change_the_store(&world)
+    change_the_store(&world)?;
+    let old = repository.parent().context("no store")?.display().to_string();
+    let recovery = ["restore", "--from", &old, "--recovery-key", &key, "--dry-run"];
+    until("the old repository is marked", async || says(&world.watch(&recovery)?, &["has later backups in store/next"])).await
 }
 
 /// The restored service has the given secret only for the lost cluster, but later backups still have it.

@@ -85,5 +85,12 @@ async fn a_lost_fleet_returns_with_its_data_and_its_earlier_backups_but_without_
         &json!({"owner": "rival", "class": "named@1.0.0", "constraints": {"regions": ["nowhere"]}}),
     ))?;
     says(&refusal(&world, &["restore", "deleted", "--recovery-key", &key])?, &["now belongs to rival", "--as NAME"])?;
-    says(&world.watch(&["restore", "deleted", "--as", "regretted", "--recovery-key", &key])?, &["tenant/regretted of acme created"])
+    says(&world.watch(&["restore", "deleted", "--as", "regretted", "--recovery-key", &key])?, &["tenant/regretted of acme created"])?;
+
+    world.watch(&["backup", "anvils", "--watch"])?;
+    world.watch(&["restore", "anvils", "--as", "copy", "--recovery-key", &key])?;
+    world.watch(&["backup", "anvils", "--watch"])?;
+    let listed = world.run(&["get", "backups", "copy", "-o", "json"])?;
+    ensure!(listed.contains(&times[1]) && !listed.contains(&newest_backup(&world, "anvils").await?), "{listed}");
+    says(&world.watch(&["delete", "tenant", "copy", "--purge", "--erase", "--dry-run"])?, &["it has the backups of tenant/anvils"])
 }

@@ -1,4 +1,4 @@
-//! The mark in the repository of a deleted tenant: a tiny snapshot with the revision of the deletion in its tag.
+//! The mark in a repository that a tenant has left: a tiny snapshot with the revision and the cause in its tags.
 
 use std::path::Path;
 
@@ -11,11 +11,20 @@ use crate::failed::Failed;
 /// The mark's file, and restic's host for its snapshot. No volume can have this name.
 const MARK: &str = "tenant.deleted";
 
+/// Why a repository gets no more backups.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Ending {
+    Deleted,
+    /// The store with this name has the tenant's later backups.
+    ContinuedIn(String),
+}
+
 impl Snapshot {
     /// `None` unless this is a mark.
-    pub(super) fn deletion(&self) -> Option<Revision> {
+    pub(super) fn ending(&self) -> Option<(Revision, Ending)> {
         let (incarnation, index) = self.tag("deleted")?.split_once('.')?;
-        Some(Revision { incarnation: Incarnation(incarnation.parse().ok()?), index: index.parse().ok()? })
+        let revision = Revision { incarnation: Incarnation(incarnation.parse().ok()?), index: index.parse().ok()? };
+        Some((revision, self.tag("continued").map_or(Ending::Deleted, |store| Ending::ContinuedIn(store.to_owned()))))
     }
 }
 
@@ -24,8 +33,11 @@ impl Repository {
         Restic { repository: self, folder: Path::new("/"), scratch: None }
     }
 
-    pub(crate) async fn mark_deleted(&self, revision: Revision, may_create: bool) -> Result<(), Failed> {
-        let (restic, tag) = (self.restic(), format!("deleted={}.{}", revision.incarnation.0, revision.index));
+    pub(crate) async fn mark(&self, ending: &Ending, revision: Revision, may_create: bool) -> Result<(), Failed> {
+        let (restic, mut tag) = (self.restic(), format!("deleted={}.{}", revision.incarnation.0, revision.index));
+        if let Ending::ContinuedIn(store) = ending {
+            tag += &format!(",continued={store}");
+        }
         let arguments = ["backup", "--stdin", "--stdin-filename", MARK, "--host", MARK, "--tag", &tag];
         match restic.run_locking(&arguments, tag.as_bytes()).await {
             Err(error) if error.code == Some(NO_REPOSITORY) && may_create => {

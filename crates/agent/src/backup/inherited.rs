@@ -1,6 +1,7 @@
 //! Reads the backups that a tenant made before its return from a store. Their repositories lie beside its own, and have the same password.
 
 use roadstead_core::model::backup::{Backups, Point};
+use roadstead_core::rules::backup::continues_since;
 use tracing::warn;
 
 use super::job::{Call, Job};
@@ -17,9 +18,12 @@ impl Repository {
     /// The tenant's inherited backups and its own ones, newest last. An operator may have deleted an inherited repository.
     pub(crate) async fn list_with_inherited(self, record: &Backups) -> Result<Vec<Point>, Failed> {
         let mut all = Vec::new();
-        for name in Vec::from_iter(record.inherited()).into_iter().rev() {
+        let heirs = record.repository.iter().map(|own| own.name.as_str()).chain(record.inherited());
+        for (name, heir) in Vec::from_iter(record.inherited().zip(heirs)).into_iter().rev() {
+            // Later backups are those of an original that still runs.
+            let is_inherited = |point: &&Point| continues_since(heir).is_none_or(|since| point.time <= since);
             match self.beside(name).survey().await? {
-                Survey::Readable { backups, .. } => all.extend(backups.iter().map(Point::as_inherited)),
+                Survey::Readable { backups, .. } => all.extend(backups.iter().filter(is_inherited).map(Point::as_inherited)),
                 Survey::Missing | Survey::Erased => warn!(repository = name, "an inherited repository is gone"),
             }
         }

@@ -17,6 +17,7 @@ mod reading;
 mod inherited;
 mod deletion;
 
+pub use deletion::Ending;
 pub(crate) use format::Declared;
 pub use format::{Contents, Original};
 pub(crate) use hook::{Hook, with_output};

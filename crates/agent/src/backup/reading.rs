@@ -6,6 +6,7 @@ use prost::Message;
 use roadstead_api::v1;
 use roadstead_core::model::backup::Point;
 
+use super::deletion::Ending;
 use super::format::{Manifest, Snapshot, backup_tag, parsed};
 use super::job::{Call, Job};
 use super::restic::{Error, NO_REPOSITORY, Repository, WRONG_PASSWORD};
@@ -33,8 +34,10 @@ pub enum Survey {
     Erased,
     Readable {
         backups: BTreeSet<Point>,
-        /// Whether its tenant was deleted after the last backup.
-        is_deleted: bool,
+        /// Whether a snapshot cannot be read, so that a backup or a mark may be missing.
+        is_damaged: bool,
+        /// The mark that has followed the last backup.
+        ending: Option<Ending>,
     },
 }
 
@@ -42,14 +45,15 @@ impl Repository {
     /// # Errors
     /// restic fails for another cause than those of [`Survey`].
     pub async fn survey(&self) -> Result<Survey, Failed> {
-        let all: Vec<Snapshot> = match self.restic().run(&["snapshots", "--no-lock"], &[]).await {
+        let (listed, is_damaged) = match self.restic().run_noting_damage(&["snapshots", "--no-lock"], &[]).await {
             Err(error) if error.code == Some(NO_REPOSITORY) => return Ok(Survey::Missing),
             Err(error) if error.code == Some(WRONG_PASSWORD) => return Ok(Survey::Erased),
-            listed => serde_json::from_slice(&listed?).map_err(Error::from)?,
+            listed => listed?,
         };
+        let all: Vec<Snapshot> = serde_json::from_slice(&listed).map_err(Error::from)?;
         let backups: BTreeSet<Point> = all.iter().filter_map(Snapshot::point).collect();
-        let is_deleted = all.iter().filter_map(Snapshot::deletion).any(|deleted| backups.iter().all(|point| point.revision <= deleted));
-        Ok(Survey::Readable { backups, is_deleted })
+        let mark = all.iter().filter_map(Snapshot::ending).rfind(|(ended, _)| backups.iter().all(|point| point.revision <= *ended));
+        Ok(Survey::Readable { backups, is_damaged, ending: mark.map(|(_, ending)| ending) })
     }
 
     /// All backups, newest last.

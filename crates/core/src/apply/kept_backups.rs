@@ -26,7 +26,11 @@ impl Applier<'_> {
         // An undo takes a version back as a whole, because the version's policy may be what has failed.
         let restored = restored.filter(|(class, version)| !is_undo && (class, version) == (&spec.class, &spec.version));
         let is_carried = spec.backup.is_none() && before.backup.is_none();
-        self.change_kept(id, |kept| kept.policy = restored.zip(old.clone()).filter(|_| is_carried));
+        self.change_kept(id, |kept| {
+            // A kept policy rests while the tenant has another version, so that an undo brings it back.
+            let earlier = kept.policy.take().filter(|((class, version), _)| is_undo || (class, version) != (&spec.class, &spec.version));
+            kept.policy = restored.zip(old.clone()).or(earlier).filter(|_| is_carried);
+        });
 
         let (new, is_client) = (self.state.backup_policy(spec), caller.as_str().starts_with(CLIENT));
         let states_keep = spec.backup.as_ref().is_some_and(|own| before.backup.as_ref().map(|it| it.keep) != Some(own.keep));

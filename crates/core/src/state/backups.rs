@@ -19,6 +19,12 @@ impl State {
         self.records.data_uids.insert(id, DataUid::V1(uid));
     }
 
+    /// Skips the UIDs that a lost fleet may have given out, also to tenants that do not return. No fleet creates 256 tenants a second on
+    /// average, so the time since 1970 gives an upper bound, also for a fleet that has made this skip itself.
+    pub(crate) fn skip_uids_of_lost_fleets(&mut self, now: Timestamp) {
+        self.next_tenant = self.next_tenant.max((now.0 / 1000 % (1 << 32)) << 8);
+    }
+
     #[must_use]
     pub fn backup_store(&self, name: &Name) -> Option<&Store> {
         self.records.backup_stores.get(name)
@@ -39,7 +45,7 @@ impl State {
     #[must_use]
     pub fn kept_policy(&self, spec: &TenantSpec) -> Option<&BackupPolicy> {
         let ((class, version), policy) = self.kept_backups(self.tenants.id_of(spec.name.as_str())?)?.policy.as_ref()?;
-        ((class, version) == (&spec.class, &spec.version)).then_some(policy)
+        ((class, version) == (&spec.class, &spec.version) && self.backup_store(&policy.store).is_some()).then_some(policy)
     }
 
     #[must_use]

@@ -53,11 +53,7 @@ pub(in crate::verbs) async fn erase(
         let status = status_of(&client.tenant(name, false).await?);
         if dry_run || status.repository.is_empty() {
             out(&format!("tenant/{name}: backups erased{}\n", if dry_run { " (dry run)" } else { "" }));
-            // The purge may wait for a long time, and the service forgets this list with the tenant.
-            status.earlier.iter().for_each(|location| print_note!("warning: {location} is not erased"));
-            let left = Failure::failed(format!("earlier backups of tenant/{name} may still be readable: {}", status.earlier.join(", ")));
-            let hint = format!("delete these folders. The service knows none from before an earlier purge, so check the others; {WHOSE}");
-            return Ok((!status.earlier.is_empty()).then(|| left.hint(hint)));
+            return name_earlier(client, name, status.earlier).await;
         }
         if let Some(why) = status.erasure.map_or_else(|| Some("a request for a backup has ended the erasure".to_owned()), |it| it.error) {
             let next = format!("{next}, or leave out --erase and delete {} in the store yourself", status.repository);
@@ -66,6 +62,33 @@ pub(in crate::verbs) async fn erase(
         waiting.check("the backups are being erased", next)?;
         tokio::time::sleep(READ_EVERY).await;
     }
+}
+
+/// Names the repositories that are not erased. The purge may wait for a long time, and the service forgets this list with the tenant.
+async fn name_earlier(client: &Client, name: &str, earlier: Vec<String>) -> Result<Option<Failure>, Failure> {
+    if earlier.is_empty() {
+        return Ok(None);
+    }
+    let is_related = |it: &v1::Tenant| it.name != name && earlier.iter().any(|location| reads(&status_of(it), location));
+    let (others, mut left) = (client.tenants_wanted("", false, usize::MAX, is_related).await?, Vec::new());
+    for location in earlier {
+        if let Some(other) = others.iter().find(|it| reads(&status_of(it), &location)) {
+            print_note!("note: {location} stays, because it has the backups of tenant/{}", other.name);
+        } else {
+            print_note!("warning: {location} is not erased");
+            left.push(location);
+        }
+    }
+    let failure = Failure::failed(format!("earlier backups of tenant/{name} may still be readable: {}", left.join(", ")));
+    let hint = format!(
+        "delete these folders, unless the tenant also runs in another fleet, as in a rehearsal. The service knows none from before an \
+         earlier purge, so check the others; {WHOSE}"
+    );
+    Ok((!left.is_empty()).then(|| failure.hint(hint)))
+}
+
+fn reads(status: &v1::BackupStatus, location: &str) -> bool {
+    location.rsplit('/').next() == Some(status.repository.as_str()) || status.earlier.iter().any(|it| it == location)
 }
 
 pub(in crate::verbs) fn kept_backups(tenant: &v1::Tenant) -> Option<String> {

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use roadstead_agent::backup::{Repository, Saved, Survey};
+use roadstead_agent::backup::{Ending, Repository, Saved, Survey};
 use roadstead_agent::interpreter::Failed;
 use roadstead_api::v1;
 use roadstead_core::model::backup::Point;
 use roadstead_core::rules::backup::{continues_since, key_of};
 use roadstead_seal::repository::recover;
 use roadstead_wire::backup::wire_point;
+use roadstead_wire::values::wire_timestamp;
 
 use super::keys::Keys;
 use super::restoring::{began, last_at};
@@ -27,9 +28,22 @@ pub(super) struct Found {
     since: (i64, i32),
     /// If a restore has followed the last backup, which may so have data that was given up: the times of the last backups.
     doubtful: Option<Vec<String>>,
-    is_deleted: bool,
+    ending: Option<Ending>,
     pub(super) backup: v1::Backup,
     pub(super) saved: Saved,
+}
+
+impl Found {
+    /// Orders the repositories of one tenant, also after a clock was ahead.
+    fn last_date(&self) -> (i64, i32) {
+        began(&self.backup).max(start_of(&self.repository))
+    }
+}
+
+/// When a repository began to continue another one, in the form of [`began`]. No backup that it continues has a later date.
+fn start_of(repository: &str) -> (i64, i32) {
+    let time = wire_timestamp(continues_since(repository).unwrap_or_default());
+    (time.seconds, time.nanos)
 }
 
 /// The repositories with one tenant's name.
@@ -37,6 +51,8 @@ pub(super) struct Found {
 pub(super) struct Read {
     pub(super) found: Vec<Found>,
     pub(super) erased: Vec<String>,
+    /// Those without a backup, or without one from before the wanted time.
+    empty: Vec<(String, Option<Ending>)>,
 }
 
 impl Read {
@@ -49,10 +65,16 @@ impl Read {
                 let location = format!("{}/{name}", spec.location.trim_end_matches('/'));
                 let repository = Repository::of_environment(location.clone(), recover(name, key).unwrap_or_default());
                 let error = match repository.survey().await {
-                    Ok(Survey::Readable { backups, is_deleted }) => choose(store, name, repository, &backups, at).await.map(|found| {
-                        read.found.extend(found.map(|found| Found { is_deleted, ..found }));
-                        is_read = true;
-                    }),
+                    Ok(Survey::Readable { backups, is_damaged, ending }) => {
+                        choose(store, name, repository, &backups, at).await.map(|found| {
+                            if is_damaged {
+                                print_note!("warning: {location} has a damaged snapshot, which may be its last backup: run `restic check`");
+                            }
+                            read.empty.extend(found.is_none().then(|| (name.clone(), ending.clone())));
+                            read.found.extend(found.map(|found| Found { ending, ..found }));
+                            is_read = true;
+                        })
+                    }
                     Ok(Survey::Erased) => {
                         is_erased = true;
                         Ok(())
@@ -71,21 +93,27 @@ impl Read {
         Ok(read)
     }
 
-    /// Drops the repositories of erased and deleted tenants, and the repositories that those have continued. Returns each with its cause.
-    pub(super) fn leave_out_ended(&mut self) -> Vec<(String, &'static str)> {
-        let erased = self.erased.drain(..).map(|name| (name, "it was erased, or the key does not open it"));
-        let deleted = self.found.extract_if(.., |it| it.is_deleted).map(|it| (it.repository, "its tenant was deleted"));
-        let mut ended = Vec::from_iter(erased.chain(deleted));
+    /// Drops erased and marked repositories, and adds each to `left_out` with its cause. Fails if only a repository remains that one of them
+    /// has continued: the store does not show whether a customer or only a rehearsal was deleted.
+    pub(super) fn leave_out_ended(&mut self, left_out: &mut Vec<(String, String)>) -> Result<(), Failure> {
+        left_out.extend(self.erased.drain(..).map(|name| (name, "it was erased, or the key does not open it".to_owned())));
+        let marked = self.found.extract_if(.., |it| it.ending.is_some()).map(|it| (it.repository, it.ending));
+        let marked = marked.chain(self.empty.extract_if(.., |(_, ending)| ending.is_some()));
+        left_out.extend(marked.filter_map(|(name, ending)| Some((name, why_ended(&ending?)))));
         // A repository with later backups belongs to a tenant that ran on beside a rehearsal.
-        let is_continued = |it: &mut Found| {
-            let related = ended.iter().filter(|(name, _)| key_of(name) == key_of(&it.repository));
-            related
-                .filter_map(|(name, _)| continues_since(name))
-                .any(|since| i64::try_from(since.0 / 1000).is_ok_and(|since| since >= began(&it.backup).0))
-        };
-        let continued = Vec::from_iter(self.found.extract_if(.., is_continued));
-        ended.extend(continued.into_iter().map(|it| (it.repository, "its tenant has returned from it, and was then deleted")));
-        ended
+        let is_continued =
+            |it: &mut Found| left_out.iter().any(|(name, _)| key_of(name) == key_of(&it.repository) && start_of(name) >= it.last_date());
+        let continued = self.found.extract_if(.., is_continued).max_by_key(Found::last_date);
+        left_out.extend(self.empty.drain(..).map(|(name, _)| (name, "it has no such backup".to_owned())));
+        let Some(Found { repository, .. }) = continued else { return Ok(()) };
+        let why = "its tenant has returned from it, and the later repository is left out";
+        if self.found.is_empty() {
+            return Err(Failure::failed(format!("{repository} needs a decision: {why}")).hint(format!(
+                "if that return was a rehearsal, run `roadstead restore {repository} --from STORE --recovery-key FILE`; otherwise nothing is missing"
+            )));
+        }
+        left_out.push((repository, format!("{why} too")));
+        Ok(())
     }
 
     pub(super) fn latest(self, name: &str) -> Result<Found, Failure> {
@@ -93,6 +121,13 @@ impl Read {
             Some(erased) => Err(Failure::failed(format!("cannot read {erased}: {ERASED}")).hint("to do without it, name only the others")),
             None => latest(name, self.found),
         }
+    }
+}
+
+fn why_ended(ending: &Ending) -> String {
+    match ending {
+        Ending::Deleted => "its tenant was deleted".to_owned(),
+        Ending::ContinuedIn(store) => format!("its tenant has later backups in store/{store}"),
     }
 }
 
@@ -112,7 +147,7 @@ async fn choose(
         repository: name.to_owned(),
         since: all.iter().map(began).min().unwrap_or_default(),
         doubtful: (at.is_none() && points.last() != Some(point)).then(last_times),
-        is_deleted: false,
+        ending: None,
         saved: repository.saved(point).await?,
         backup,
     }))
@@ -126,20 +161,25 @@ fn latest(name: &str, mut found: Vec<Found>) -> Result<Found, Failure> {
     if owners.len() > 1 {
         return Err(Failure::failed(format!("several owners had a tenant/{name}: {each}")).hint("name one repository"));
     }
-    found.sort_by_key(|it| began(&it.backup));
+    found.sort_by_key(Found::last_date);
     if let Some(last) = found.last()
         && let Some(other) = found.iter().rfind(|it| it.repository != last.repository)
     {
-        if began(&other.backup) > last.since {
+        if began(&other.backup) > last.since.max(start_of(&last.repository)) {
             return Err(Failure::failed(format!("tenant/{name} ran twice, as in a rehearsal: {each}")).hint("name one repository"));
         }
-        if !last.saved.inherited.contains(&other.repository) {
+        if last.ending.is_some() || !last.saved.inherited.contains(&other.repository) {
             print_note!("warning: tenant/{name} has several repositories, and the latest backup wins: {each}");
+        } else {
+            print_note!("note: tenant/{name} has returned before; if that was a rehearsal, name its repository {}", other.repository);
         }
     }
     if let Some(times) = found.last().and_then(|it| it.doubtful.as_ref()) {
         return Err(Failure::failed(format!("a restore has followed the last backup of tenant/{name}, and may have given its data up"))
             .hint(format!("choose a backup with --at; the last ones are {}", times.join(", "))));
+    }
+    if let Some(Found { repository, ending: Some(ending @ Ending::ContinuedIn(_)), .. }) = found.last() {
+        print_note!("warning: {repository} is outdated: {}", why_ended(ending));
     }
     found.pop().ok_or_else(|| {
         Failure::new(Exit::NotFound, format!("tenant/{name} has no such backup"))
@@ -150,7 +190,6 @@ fn latest(name: &str, mut found: Vec<Found>) -> Result<Found, Failure> {
 #[cfg(test)]
 mod tests {
     use roadstead_core::model::Timestamp;
-    use roadstead_wire::values::wire_timestamp;
 
     use super::*;
 
@@ -162,7 +201,7 @@ mod tests {
             repository: repository.to_owned(),
             since: (first, 0),
             doubtful: None,
-            is_deleted: false,
+            ending: None,
             backup,
             saved,
         }
@@ -175,6 +214,12 @@ mod tests {
     }
 
     #[test]
+    fn a_repository_outranks_the_one_that_it_continues_also_after_a_fast_clock() {
+        let chosen = latest("a", vec![written("a.901000.key", 6, 9), written("a.key", 1, 900)]);
+        assert_eq!(chosen.ok().map(|it| it.repository).as_deref(), Some("a.901000.key"));
+    }
+
+    #[test]
     fn only_the_latest_repository_must_end_with_a_backup() {
         let doubtful = |found| Found { doubtful: Some(Vec::new()), ..found };
         assert!(latest("acme", vec![written("new", 6, 9), doubtful(written("old", 1, 5))]).is_ok());
@@ -184,14 +229,16 @@ mod tests {
     #[test]
     fn a_whole_store_leaves_out_what_was_deleted_or_erased_also_after_a_return() {
         let kept = |found: Vec<Found>, erased: &[&str]| {
-            let mut read = Read { found, erased: erased.iter().map(|it| (*it).to_owned()).collect() };
-            let left_out = read.leave_out_ended().len();
-            (Vec::from_iter(read.found.into_iter().map(|it| it.repository)), left_out)
+            let mut read = Read { found, erased: erased.iter().map(|it| (*it).to_owned()).collect(), empty: Vec::new() };
+            let mut left_out = Vec::new();
+            read.leave_out_ended(&mut left_out).ok()?;
+            Some((Vec::from_iter(read.found.into_iter().map(|it| it.repository)), left_out.len()))
         };
-        let (first, deleted) = (|last| written("a.key", 1, last), |name| Found { is_deleted: true, ..written(name, 7, 8) });
-        assert_eq!(kept(vec![first(5), deleted("a.6000.key")], &[]), (vec![], 2));
-        assert_eq!(kept(vec![first(5)], &["a.6000.key"]), (vec![], 2));
-        assert_eq!(kept(vec![first(9), deleted("a.6000.key")], &[]), (vec!["a.key".to_owned()], 1), "a rehearsal was deleted");
-        assert_eq!(kept(vec![first(5), deleted("a.other")], &[]), (vec!["a.key".to_owned()], 1));
+        let (first, deleted) = (|last| written("a.key", 1, last), |name| Found { ending: Some(Ending::Deleted), ..written(name, 7, 8) });
+        assert_eq!(kept(vec![first(5), deleted("a.6000.key")], &[]), None, "this may have been a rehearsal");
+        assert_eq!(kept(vec![deleted("a.key")], &["a.other"]), Some((vec![], 2)));
+        assert_eq!(kept(vec![first(5)], &["a.6000.key"]), None, "this may have been a rehearsal");
+        assert_eq!(kept(vec![first(9), deleted("a.6000.key")], &[]), Some((vec!["a.key".to_owned()], 1)), "a rehearsal was deleted");
+        assert_eq!(kept(vec![first(5), deleted("a.other")], &[]), Some((vec!["a.key".to_owned()], 1)));
     }
 }

@@ -22,12 +22,11 @@ use crate::failure::{BatchResult, Exit, Failure};
 use crate::output::backups::{document, phrase};
 use crate::output::flags::Report;
 use crate::output::{print_note, status};
-use crate::verbs::settling::{read_tenants, until_settled};
+use crate::verbs::settling::until_settled;
 use crate::verbs::waiting::Waiting;
 
-/// How many tenants are read or created at a time. Each run of restic keeps a core busy for half a second.
+/// How many tenants are read at a time. Each run of restic keeps a core busy for half a second.
 const AT_ONCE: usize = 8;
-const NEEDS_PLACE: &str = "add the clusters that it needs, or apply it with other constraints; then run this command again";
 
 pub(super) struct Gone<'a> {
     pub(super) client: &'a Client,
@@ -48,7 +47,8 @@ enum Choice {
         backup: v1::Backup,
         is_placed: bool,
     },
-    Nothing,
+    Exists,
+    LeftOut,
 }
 
 /// What the stores have, and what has become of it so far.
@@ -72,7 +72,7 @@ impl Gone<'_> {
         if self.keys.stores().next().is_none() {
             return Err(Failure::usage("no store has this recovery key").hint("name the store with --from; see `roadstead get stores`"));
         }
-        let (mut work, dry_run) = (self.read(self.repositories(names).await?).await?, waiting.is_none());
+        let (mut work, dry_run) = (self.read(names).await?, waiting.is_none());
         let has_hostnames = |it: &v1::Tenant| it.spec.as_ref().is_some_and(|spec| !spec.hostnames.is_empty());
         let living = self.client.tenants_wanted("", false, usize::MAX, has_hostnames).await?;
         for (name, hostname) in leave_to_last_owners(&mut work.new.tenants, &living, self.new_name.is_some()) {
@@ -89,17 +89,7 @@ impl Gone<'_> {
         let mut restored = Vec::new();
         if let Some(waiting) = waiting {
             self.keys.read_stores(self.client).await?;
-            restored = self.follow(&work.open - &unplaced, &mut work.all, waiting).await?;
-            let mut late = BTreeSet::new();
-            for (name, tenant) in read_tenants(self.client, &(&work.open & &unplaced)).await? {
-                match tenant.and_then(|it| it.status).filter(|status| status.binding.is_none()) {
-                    Some(status) => {
-                        work.all.add(Err(Failure::failed(format!("tenant/{name} waits: {}", status.reason)).hint(NEEDS_PLACE)))?
-                    }
-                    None => _ = late.insert(name),
-                }
-            }
-            restored.extend(self.follow(late, &mut work.all, waiting).await?);
+            restored = self.follow(work.open, unplaced.len(), &mut work.all, waiting).await?;
         } else if !unplaced.is_empty() {
             work.all.add(Err(Failure::failed(format!("tenants that can get no place: {}", unplaced.len()))))?;
         }
@@ -107,11 +97,17 @@ impl Gone<'_> {
         work.all.finish().map(|()| restored)
     }
 
-    async fn follow(&self, open: BTreeSet<String>, all: &mut BatchResult, waiting: Waiting) -> Result<Vec<String>, Failure> {
+    async fn follow(
+        &self,
+        open: BTreeSet<String>,
+        unplaced: usize,
+        all: &mut BatchResult,
+        waiting: Waiting,
+    ) -> Result<Vec<String>, Failure> {
         if open.is_empty() {
             return Ok(Vec::new());
         }
-        let restored = Recovery::of_new_tenants(self.keys.clone(), open).follow(self.client, all, waiting).await?;
+        let restored = Recovery::of_new_tenants(self.keys.clone(), open, unplaced).follow(self.client, all, waiting).await?;
         until_settled(self.client, &restored, &restored.iter().cloned().collect(), waiting)
             .await
             .or_else(|failure| all.add(Err(failure)))?;
@@ -142,7 +138,8 @@ impl Gone<'_> {
         }
     }
 
-    async fn read(&self, wanted: BTreeMap<String, BTreeSet<String>>) -> Result<Work, Failure> {
+    async fn read(&self, names: &[String]) -> Result<Work, Failure> {
+        let wanted = self.repositories(names).await?;
         let choose = |(saved_name, repositories): (String, BTreeSet<String>)| async move {
             let (name, mut left_out) = (self.new_name.unwrap_or(&saved_name).to_owned(), Vec::new());
             (self.choose(&name, &repositories, &mut left_out).await, name, left_out)
@@ -159,7 +156,11 @@ impl Gone<'_> {
                     work.waiting.extend((!is_placed).then(|| name.clone()));
                     work.begun(name, &backup)?;
                 }
-                Ok(Choice::Nothing) => {}
+                Ok(Choice::LeftOut) if self.new_name.is_some() || names.contains(&name) => {
+                    let next = "to bring back a purged tenant, apply its BackupStore, and run this command without --from";
+                    work.all.add(Err(Failure::failed(format!("tenant/{name} is not restored")).hint(next)))?;
+                }
+                Ok(Choice::Exists | Choice::LeftOut) => {}
                 Err(failure) => work.all.add(Err(failure))?,
             }
         }
@@ -172,29 +173,25 @@ impl Gone<'_> {
         if let Some(store) = work.new.stores.first() {
             work.new.tenants.iter_mut().for_each(|request| request.store.clone_from(&store.name));
         }
+        warn_of_other_stores(&work.new);
         work.new.tenants.sort_by_key(|it| Reverse(it.spec.as_ref().map(|spec| spec.priority)));
         Ok(work)
     }
 
-    async fn choose(
-        &self,
-        name: &str,
-        repositories: &BTreeSet<String>,
-        left_out: &mut Vec<(String, &'static str)>,
-    ) -> Result<Choice, Failure> {
+    async fn choose(&self, name: &str, repositories: &BTreeSet<String>, left_out: &mut Vec<(String, String)>) -> Result<Choice, Failure> {
         let existing = self.client.tenant(name, false).await.ok();
         if let Some(backup) = existing.as_ref().and_then(|tenant| self.begun_earlier(tenant, repositories)) {
             return Ok(Choice::Follow { backup, is_placed: existing.and_then(|it| it.status?.binding).is_some() });
         }
         let mut read = Read::of(&self.keys, repositories, self.at).await?;
         if self.from.is_some() {
-            *left_out = read.leave_out_ended();
+            read.leave_out_ended(left_out)?;
             let own = existing.as_ref().map(|tenant| status_of(tenant).repository);
-            left_out.extend(
-                read.found.extract_if(.., |it| Some(&it.repository) == own.as_ref()).map(|it| (it.repository, "its tenant exists")),
-            );
+            let is_deleted = existing.as_ref().is_some_and(|tenant| status::deletion(tenant).is_some());
+            let why = if is_deleted { "its tenant was deleted" } else { "its tenant exists" };
+            left_out.extend(read.found.extract_if(.., |it| Some(&it.repository) == own.as_ref()).map(|it| (it.repository, why.to_owned())));
             if read.found.is_empty() && !left_out.is_empty() {
-                return Ok(Choice::Nothing);
+                return Ok(if existing.is_some() && !is_deleted { Choice::Exists } else { Choice::LeftOut });
             }
         }
         let found = read.latest(name)?;
@@ -267,10 +264,10 @@ impl Gone<'_> {
             None if may_ask => self.create(&new.classes, request, dry_run).await,
             None => Ok(Vec::new()),
         };
-        let mut created = stream::iter(&new.tenants).map(create).buffered(AT_ONCE).zip(stream::iter(&new.tenants));
-        while let Some((result, v1::CloneTenantRequest { tenant: name, spec, backup, .. })) = created.next().await {
+        // In this order, the tenants get the places that the forecast has given them.
+        for request @ v1::CloneTenantRequest { tenant: name, spec, backup, .. } in &new.tenants {
             let (owner, backup) = (spec.as_ref().map_or("", |spec| &spec.owner), backup.clone().unwrap_or_default());
-            match result {
+            match create(request).await {
                 Ok(warnings) => {
                     self.report.text(&format!("tenant/{name} of {owner} created from {}{dry}\n", phrase(&backup)));
                     warnings.iter().for_each(|warning| print_note!("warning: tenant/{name}: {warning}"));
@@ -299,6 +296,20 @@ impl Gone<'_> {
         }
         let request = v1::CloneTenantRequest { request_id: request_id(), dry_run, ..request.clone() };
         Ok(send!(client, &what, backup, clone_tenant, request)?.warnings)
+    }
+}
+
+/// A store that is declared under another name is not the one that the tenants' policies name.
+fn warn_of_other_stores(new: &v1::TryRecoveryRequest) {
+    let changes = new.tenants.iter().filter_map(|request| {
+        let (spec, backup) = request.spec.as_ref().zip(request.backup.as_ref())?;
+        let of_class = || new.classes.iter().find(|it| it.name == backup.class && it.version == backup.version)?.backup.as_ref();
+        Some((&request.store, &spec.backup.as_ref().or_else(of_class)?.store)).filter(|(old, next)| old != next)
+    });
+    for (old, next) in BTreeSet::from_iter(changes) {
+        print_note!(
+            "warning: tenants from store/{old} make their next backups in store/{next}, with its recovery key, and do not list earlier ones"
+        );
     }
 }
 

@@ -18,6 +18,8 @@ use crate::output::{print_note, status};
 use crate::verbs::settling::{MANY, read_tenants, until_settled};
 use crate::verbs::waiting::Waiting;
 
+const NEEDS_PLACE: &str = "add the clusters that it needs, or apply it with other constraints; then run this command again";
+
 pub(in crate::verbs) struct Recovery {
     keys: Keys,
     /// The failover that begins the restores, and its revision. Restores that have ended before are not the plan's.
@@ -28,11 +30,13 @@ pub(in crate::verbs) struct Recovery {
     unlisted: BTreeSet<String>,
     /// The tenants whose restores were open at the start, as after an earlier plan.
     begun: BTreeSet<String>,
+    /// How many tenants are expected to get no place. They are not waited for.
+    without_place: usize,
 }
 
 impl Recovery {
-    pub(super) fn of_new_tenants(keys: Keys, open: BTreeSet<String>) -> Self {
-        Self { keys, plan: None, open, unlisted: BTreeSet::new(), begun: BTreeSet::new() }
+    pub(super) fn of_new_tenants(keys: Keys, open: BTreeSet<String>, without_place: usize) -> Self {
+        Self { keys, plan: None, open, unlisted: BTreeSet::new(), begun: BTreeSet::new(), without_place }
     }
 
     /// Checks that the keys open the backups of all tenants of a plan.
@@ -55,7 +59,7 @@ impl Recovery {
         let begun = tenants.iter().filter(|it| status_of(it).restore.as_ref().is_some_and(is_open)).map(|it| it.name.clone()).collect();
         let open: BTreeSet<_> = tenants.into_iter().map(|it| keys.password(&it).map(|_| it.name)).collect::<Result<_, _>>()?;
         let plan = Some((plan.name, plan.revision.as_ref().and_then(revision).unwrap_or_default()));
-        Ok(Self { keys, plan, unlisted: &open - &listed, open, begun })
+        Ok(Self { keys, plan, unlisted: &open - &listed, open, begun, without_place: 0 })
     }
 
     /// Waits until the plan has ended, and each restore has ended or failed. Returns the restored tenants.
@@ -76,8 +80,11 @@ impl Recovery {
             let mut tenants = read_tenants(client, &self.open).await?;
             // The first tenants with a password take all turns of their agent.
             tenants.sort_by_key(|(_, tenant)| Reverse(tenant.as_ref().and_then(|it| it.spec.as_ref()).map(|spec| spec.priority)));
+            let is_placed = |tenant: &v1::Tenant| tenant.status.as_ref().is_some_and(|it| it.binding.is_some());
+            let existing = || tenants.iter().filter_map(|(_, tenant)| tenant.as_ref());
+            let awaits_places = existing().filter(|it| !is_placed(it)).count() > self.without_place;
             // Agents try again, so an error counts only when no other restore is at work.
-            let mut restores = tenants.iter().filter_map(|(_, tenant)| status_of(tenant.as_ref()?).restore);
+            let mut restores = existing().filter(|it| awaits_places || is_placed(it)).filter_map(|it| status_of(it).restore);
             let is_at_work = restores.any(|restore| is_open(&restore) && restore.error.is_empty());
             for (name, tenant) in tenants {
                 let Some(tenant) = tenant else {
@@ -95,7 +102,10 @@ impl Recovery {
                 {
                     print_note!("tenant/{name} is blocked: {}", trouble.why);
                 }
-                if has_ended && !(is_open(&restore) && is_at_work) {
+                if status.binding.is_none() && !awaits_places && !is_at_work {
+                    all.add(Err(Failure::failed(format!("tenant/{name} waits: {}", status.reason)).hint(NEEDS_PLACE)))?;
+                    self.open.remove(&name);
+                } else if has_ended && !(is_open(&restore) && is_at_work) {
                     all.add(check(&name, &restore))?;
                     if let Some(backup) = restore.backup.as_ref().filter(|_| restore.stage() == v1::RestoreStage::Done) {
                         print_note!("tenant/{name} was restored from {}", phrase(backup));
