@@ -191,7 +191,7 @@ fn wire_counts(counts: &Counts) -> v1::RolloutCounts {
 
 fn why_skipped(state: &State, skip: &Skip) -> Option<String> {
     Some(match skip {
-        Skip::Values(why) => format!("the version's schema refuses its values: {why}"),
+        Skip::Values(why) => format!("the version does not accept it: {why}"),
         Skip::Refused(rejection) => explain_rejection(state, rejection),
         Skip::Edited => "its class, version or values were edited after the roll-out began".to_owned(),
         Skip::Unlisted => return None,
