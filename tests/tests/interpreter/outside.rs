@@ -14,6 +14,7 @@ use roadstead_class::{FORWARDER_LABEL, GATE_LABEL, HARMLESS_DELETION, Manifest, 
 use roadstead_controllers::join::stopped::{self, BY_HAND_LABEL};
 use roadstead_core::model::Role;
 use roadstead_core::model::migration::{Side, Stage};
+use roadstead_core::model::spare::Spare;
 use roadstead_core::reconcile::{Condition, Part};
 use roadstead_tests::process::until;
 use roadstead_tests::testbed::Options;
@@ -152,6 +153,7 @@ async fn only_a_purge_deletes_a_resource_with_an_unknown_finalizer() -> Result<(
     world.step_until("the old copy is deleted", &left, || is_deleted(&world, "moved")).await?;
 
     a_dropped_resource_stays_until_it_is_declared_harmless(&world).await?;
+    a_dropped_resource_stays_for_the_finalizer_of_an_object_that_it_owns(&world).await?;
     an_orphan_is_guarded_for_a_resource_that_its_class_lacks(&world).await?;
 
     // A removal deletes a resource that has a `patch` step ahead of the namespace.
@@ -164,8 +166,11 @@ async fn only_a_purge_deletes_a_resource_with_an_unknown_finalizer() -> Result<(
     set_metadata(&all, "purged", json!({"annotations": {OUTSIDE_ANNOTATION: null}})).await?;
     left.intent.copy.iter_mut().for_each(|copy| copy.is_purged = true);
     left.intent.restore.shares_outside = true;
-    world.until_refused(&left, "original, clone or restored copy").await?;
+    world.until_refused(&left, "original, clone, restored copy").await?;
     left.intent.restore.shares_outside = false;
+    let mut spare = left.clone();
+    spare.intent.spare = Some(Spare { first_name: spare.intent.name.clone(), is_taken: false });
+    world.until_refused(&spare, "taken spare").await?;
     let (mut unstarted, mut declared) = (left.clone(), resource("purged", 2, DATABASE));
     declared.body["metadata"]["annotations"][HARMLESS_DELETION.0] = json!(HARMLESS_DELETION.1);
     world.change(&mut unstarted, |rendered| rendered.parts.extend([(Part::Workloads, vec![declared])]));
@@ -182,6 +187,22 @@ async fn an_orphan_is_guarded_for_a_resource_that_its_class_lacks(world: &World)
     job.intent.role = Role::Stopped;
     let is_guarded = || async { Ok(namespaces(world).get("orphan").await?.annotations().contains_key(OUTSIDE_ANNOTATION)) };
     world.step_until("the namespace is guarded", &job, is_guarded).await
+}
+
+async fn a_dropped_resource_stays_for_the_finalizer_of_an_object_that_it_owns(world: &World) -> Result<()> {
+    let mut job = with_workloads(world, 5, "owning", vec![resource("owning", 5, DATABASE), resource("owning", 5, SCALER)]);
+    world.until_condition(&job, &Condition::Running).await?;
+    let (databases, version) = (resources(world, "owning", DATABASE), "rds.services.k8s.aws/v1");
+    let owner = json!({"apiVersion": version, "kind": "DBInstance", "name": "main", "uid": databases.get("main").await?.uid()});
+    let metadata = json!({"name": "child", "finalizers": ["example.com/finalizer"], "ownerReferences": [owner]});
+    databases
+        .create(&PostParams::default(), &from_value(json!({"apiVersion": version, "kind": "DBInstance", "metadata": metadata}))?)
+        .await?;
+    world.change(&mut job, |rendered| rendered.parts.extend([(Part::Workloads, vec![resource("owning", 5, SCALER)])]));
+    world.until_condition(&job, &Condition::Running).await?;
+    assert!(world.kube.observe(&job)?.warning.is_some_and(|it| it.starts_with("DBInstance/main is kept")));
+    set_metadata(&databases, "main", json!({"annotations": {HARMLESS_DELETION.0: HARMLESS_DELETION.1}})).await?;
+    world.step_until("the resource is pruned", &job, || async { Ok(databases.get_opt("main").await?.is_none()) }).await
 }
 
 async fn a_dropped_resource_stays_until_it_is_declared_harmless(world: &World) -> Result<()> {

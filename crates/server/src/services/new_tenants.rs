@@ -70,6 +70,10 @@ pub(super) fn refusal_of_shared_uid(state: &State, spec: &TenantSpec) -> Option<
     (names_outside(spec)? && !names_outside(&present)?).then(|| why.to_owned())
 }
 
+pub(super) fn check_shared_uid(state: &State, spec: &TenantSpec) -> Result<(), ApiError> {
+    refusal_of_shared_uid(state, spec).map_or(Ok(()), |why| Err(ApiError::invalid("spec.version", &why)))
+}
+
 /// Declares the stores and classes on a copy of the state, creates the tenants, and lets the leader place them.
 pub(super) fn try_recovery(
     state: &State,

@@ -19,6 +19,7 @@ use super::change::ChangeCall;
 use super::class_checks::check_values;
 use super::context::Context;
 use super::dry_run::{commit_or_try, try_request};
+use super::new_tenants::check_shared_uid;
 use super::owners::confine;
 use super::place_request::PlaceRequest;
 use super::place_stream::acknowledgement;
@@ -72,8 +73,10 @@ pub(super) async fn update(context: &Context, call: &ChangeCall<v1::UpdateTenant
     call.access.check_spec(&spec)?;
     confine(context, &call.access, &mut spec).await?;
     check_values(context, &spec).await?;
+    let state = context.state(false).await?;
+    check_shared_uid(&state, &spec)?;
     let warnings = Vec::from_iter(
-        wakes_failed_version(&*context.state(false).await?, &spec)
+        wakes_failed_version(&state, &spec)
             .then(|| format!("it starts with version {}, which has failed; see `roadstead rollout status {}`", spec.version, spec.class)),
     );
     let ask = Ask::UpdateTenant { spec: Box::new(spec.clone()), expected: expected.or(current) };

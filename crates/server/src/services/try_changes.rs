@@ -17,6 +17,7 @@ use tonic::Status;
 use super::class_checks::{check_class_in, check_values_with, schema_in};
 use super::context::Context;
 use super::dry_run::StateCopy;
+use super::new_tenants::check_shared_uid;
 use crate::auth::Access;
 
 /// The most changes in one call. They take less than a second together.
@@ -116,6 +117,7 @@ impl DryRun {
             Entry::Vacant(new) => new.insert(schema_in(&self.copy.state, &spec)?),
         };
         check_values_with(schema, &spec)?;
+        check_shared_uid(&self.copy.state, &spec)?;
         let name = spec.name.clone();
         let accepted = self.submit(ask(Box::new(spec)))?;
         let state = &self.copy.state;

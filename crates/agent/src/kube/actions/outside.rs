@@ -16,7 +16,9 @@ use tokio::time::{Instant, timeout_at};
 
 use super::work::TenantWork;
 use crate::interpreter::Failed;
+use crate::kube::object::LiveObject;
 use crate::kube::object::finalizers::{has_unknown_finalizer, is_declared_harmless};
+use crate::kube::observe::ownership::may_delete_outside;
 use crate::kube::record::api_group;
 use crate::kube::requests::{call, in_time};
 use crate::kube::{custom_kinds, errors};
@@ -60,7 +62,7 @@ impl TenantWork<'_> {
 
     /// Fails if the deletion of the namespace might reach something outside that a living tenant uses.
     pub(super) async fn check_outside(&self) -> Result<(), Failed> {
-        if !self.desired.intent.keeps_outside() {
+        if !self.desired.intent.keeps_outside() && !self.is_spare_with_shared_resource() {
             return self.check_settings_arrived();
         }
         self.with_unknown_finalizers(None).await?.first().map_or(Ok(()), |id| Err(refusal(id, self.desired.intent.lives_on())))
@@ -92,8 +94,36 @@ impl TenantWork<'_> {
         self.check_outside().await
     }
 
-    /// With `lenient_until`, leaves out the kinds of others that cannot be listed by then.
+    /// Whether a resource must not be pruned, because Kubernetes would also delete an object with an unknown finalizer that it owns.
+    pub(super) async fn keep_owner_of_outside(&self, id: &ObjectId, live: &LiveObject) -> Result<bool, Failed> {
+        if live.is_declared_harmless || !may_reach_outside(&id.api_version, &id.kind) {
+            return Ok(false);
+        }
+        let mut objects = self.custom_resources(None).await?;
+        let owned = with_owned(&objects, |it| it.uid.as_deref() == Some(&*live.uid));
+        objects.retain(|(_, it)| it.uid.as_ref().is_some_and(|uid| owned.contains(uid)));
+        if !undeclared(&objects).is_empty() {
+            self.writer.store.change_namespace(&self.namespace, |ns| ns.owners_of_outside.extend([live.uid.clone()]));
+        }
+        Ok(self.read_namespace(|_, ns| Some(may_delete_outside(ns, id, live))) == Some(true))
+    }
+
+    /// Whether a spare has a resource that its UID does not name. Customers that took other spares may use what that stands for.
+    fn is_spare_with_shared_resource(&self) -> bool {
+        let (intent, mut rendered) =
+            (&self.desired.intent, self.rendered().into_iter().flat_map(|rendered| rendered.part(Part::Workloads)));
+        let has_finalizer = |id| self.live(id).is_some_and(|live| live.has_unknown_finalizer);
+        intent.is_spare() && rendered.any(|it| has_finalizer(&it.id) && !it.body["spec"].to_string().contains(&intent.id.to_string()))
+    }
+
     async fn with_unknown_finalizers(&self, lenient_until: Option<Instant>) -> Result<Vec<ObjectId>, Failed> {
+        let objects = self.custom_resources(lenient_until).await?;
+        let operated = self.rendered().map(|rendered| rendered.operated.as_slice()).unwrap_or_default();
+        Ok(undeclared(&objects).into_iter().filter(|id| !operated.iter().any(|own| is_same_kind(own, id) && own.name == id.name)).collect())
+    }
+
+    /// With `lenient_until`, leaves out the kinds of others that cannot be listed by then.
+    async fn custom_resources(&self, lenient_until: Option<Instant>) -> Result<Vec<(ObjectId, ObjectMeta)>, Failed> {
         let mut kinds = call("the cluster's kinds", custom_kinds(&self.writer.client)).await?;
         kinds.retain(|kind| may_reach_outside(&kind.api_version, &kind.kind));
         let lists = kinds.into_iter().map(|kind| async move {
@@ -110,8 +140,7 @@ impl TenantWork<'_> {
                 objects.push((ObjectId { api_version: kind.api_version.clone(), kind: kind.kind.clone(), name }, object));
             }
         }
-        let operated = self.rendered().map(|rendered| rendered.operated.as_slice()).unwrap_or_default();
-        Ok(undeclared(&objects).into_iter().filter(|id| !operated.iter().any(|own| is_same_kind(own, id) && own.name == id.name)).collect())
+        Ok(objects)
     }
 
     fn is_kind_of_class(&self, kind: &ApiResource) -> bool {
@@ -143,7 +172,7 @@ fn refusal(id: &ObjectId, lives_on: bool) -> Failed {
     let (user, otherwise) = if lives_on {
         ("the tenant", "")
     } else {
-        ("the tenant's original, clone or restored copy", "; or delete the resource, if no other tenant uses that")
+        ("an original, clone, restored copy or taken spare", "; or delete the resource, if no other tenant uses that")
     };
     Failed::Refused(format!(
         "{id} is kept, because its finalizer might delete what {user} still uses: in this cluster, make its controller keep that, and \
@@ -153,16 +182,20 @@ fn refusal(id: &ObjectId, lives_on: bool) -> Failed {
 
 /// The objects with an unknown finalizer. An object that is declared harmless also speaks for the objects that it owns.
 fn undeclared(objects: &[(ObjectId, ObjectMeta)]) -> Vec<ObjectId> {
-    let mut harmless: BTreeSet<&String> = BTreeSet::new();
+    let harmless = with_owned(objects, is_declared_harmless);
+    let open = objects.iter().filter(|(_, it)| it.uid.as_ref().is_none_or(|uid| !harmless.contains(uid)));
+    open.filter(|(id, it)| has_unknown_finalizer(&id.api_version, &id.kind, it)).map(|(id, _)| id.clone()).collect()
+}
+
+/// The UIDs of the chosen objects, and of all objects that they own, directly or not.
+fn with_owned(objects: &[(ObjectId, ObjectMeta)], is_chosen: impl Fn(&ObjectMeta) -> bool) -> BTreeSet<String> {
+    let mut found = BTreeSet::new();
     loop {
-        let is_covered = |object: &ObjectMeta| {
-            is_declared_harmless(object) || object.owner_references.iter().flatten().any(|owner| harmless.contains(&owner.uid))
-        };
-        let covered: BTreeSet<&String> = objects.iter().filter(|(_, it)| is_covered(it)).filter_map(|(_, it)| it.uid.as_ref()).collect();
-        if covered.len() == harmless.len() {
-            let open = objects.iter().filter(|(id, it)| !is_covered(it) && has_unknown_finalizer(&id.api_version, &id.kind, it));
-            return open.map(|(id, _)| id.clone()).collect();
+        let belongs = |it: &ObjectMeta| is_chosen(it) || it.owner_references.iter().flatten().any(|owner| found.contains(&owner.uid));
+        let more: BTreeSet<String> = objects.iter().filter(|(_, it)| belongs(it)).filter_map(|(_, it)| it.uid.clone()).collect();
+        if more.len() == found.len() {
+            return more;
         }
-        harmless = covered;
+        found = more;
     }
 }

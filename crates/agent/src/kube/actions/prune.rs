@@ -27,6 +27,9 @@ impl TenantWork<'_> {
 
     async fn delete_stale(&self, objects: Vec<(ObjectId, LiveObject)>) -> Result<(), Failed> {
         for (id, live) in objects {
+            if Box::pin(self.keep_owner_of_outside(&id, &live)).await? {
+                continue;
+            }
             self.keep_secret_of(&id).await?;
             self.keep_claims_of(&id).await?;
             self.writer.delete(&id, &self.namespace, &live).await?;

@@ -52,6 +52,7 @@ pub(crate) struct LiveObject {
     pub(crate) deleting: bool,
     /// See [`finalizers::has_unknown_finalizer`].
     pub(crate) has_unknown_finalizer: bool,
+    pub(crate) is_declared_harmless: bool,
     /// Why the object is not ready; `None` if it is ready.
     pub(crate) not_ready: Option<Box<str>>,
     /// Types of the conditions whose status is `True`.
@@ -166,6 +167,7 @@ impl LiveObject {
             held_stopped: has_stop_fields(&entries),
             deleting: object.metadata.deletion_timestamp.is_some(),
             has_unknown_finalizer: finalizers::has_unknown_finalizer(&kind.api_version, &kind.kind, &object.metadata),
+            is_declared_harmless: finalizers::is_declared_harmless(&object.metadata),
             not_ready: ready::not_ready(&kind.kind, &live).map(Box::from),
             conditions: ready::true_conditions(&live),
             wants_pods: live["spec"]["replicas"] != 0 && !forwarder::is_deployment(&kind.kind, &live),

@@ -38,7 +38,7 @@ pub(super) fn kept_resource(cluster: &ClusterState, ns: &NamespaceState, rendere
     let id = ns.recorded()?.stale(Part::Workloads, rendered).find(is_kept)?;
     let (annotation, harmless) = HARMLESS_DELETION;
     Some(format!(
-        "{id} is kept although the class no longer has it, because its finalizer might delete what the tenant still uses: make its \
+        "{id} is kept although the class no longer has it, because a finalizer might delete what the tenant still uses: make its \
          controller keep that, and annotate it with {annotation}={harmless}; or delete the resource, if no tenant needs that"
     ))
 }

@@ -55,7 +55,8 @@ pub(crate) fn is_tenant_volume(desired: &DesiredTenant, name: &str, claim: &Live
 
 /// Whether the deletion of a resource might delete something outside of the cluster. An operator with claims keeps its data in the cluster.
 pub(crate) fn may_delete_outside(ns: &NamespaceState, id: &ObjectId, live: &LiveObject) -> bool {
-    live.has_unknown_finalizer && ns.recorded().is_none_or(|record| !record.operated.contains(&id.to_string()))
+    let owns_outside = ns.owners_of_outside.contains(&live.uid) && !live.is_declared_harmless;
+    (live.has_unknown_finalizer || owns_outside) && ns.recorded().is_none_or(|record| !record.operated.contains(&id.to_string()))
 }
 
 /// Whether the agent may delete an object that it has created. Claims are only deleted with their namespace.

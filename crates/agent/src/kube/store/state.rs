@@ -110,6 +110,8 @@ pub(crate) struct NamespaceState {
     pub(crate) killed: BTreeSet<Box<str>>,
     /// The workloads that this process has scaled down since it last unlocked the namespace.
     pub(crate) scaled_down: BTreeSet<Box<str>>,
+    /// The UIDs of resources that this process has not pruned, because they own an object with an unknown finalizer.
+    pub(crate) owners_of_outside: BTreeSet<Box<str>>,
     /// Errors of pod creation from each workload's events. The key names the workload, such as `StatefulSet/db`.
     pub(crate) pod_errors: BTreeMap<Box<str>, Box<str>>,
     /// For each object, the version that the last apply returned, and a hash of what was applied. If this version already differs
