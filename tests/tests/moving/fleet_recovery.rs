@@ -92,5 +92,12 @@ async fn a_lost_fleet_returns_with_its_data_and_its_earlier_backups_but_without_
     world.watch(&["backup", "anvils", "--watch"])?;
     let listed = world.run(&["get", "backups", "copy", "-o", "json"])?;
     ensure!(listed.contains(&times[1]) && !listed.contains(&newest_backup(&world, "anvils").await?), "{listed}");
-    says(&world.watch(&["delete", "tenant", "copy", "--purge", "--erase", "--dry-run"])?, &["it has the backups of tenant/anvils"])
+    says(&world.watch(&["delete", "tenant", "copy", "--purge", "--erase", "--dry-run"])?, &["it has the backups of tenant/anvils"])?;
+
+    let (next, mut anvils) = (world.path("next").display().to_string(), world.get("tenant", "anvils")?);
+    world.apply(&document("BackupStore", "next", &json!({"location": next, "recoveryKey": public_key})))?;
+    anvils["spec"]["backup"] = json!({"store": "next", "every": "24h"});
+    world.apply(&document("Tenant", "anvils", &anvils["spec"]))?;
+    let again = ["restore", "anvils", "--as", "again", "--from", &next, "--recovery-key", &key, "--dry-run"];
+    until("its first backup in another store can return", async || says(&world.watch(&again)?, &["tenant/again of acme created"])).await
 }

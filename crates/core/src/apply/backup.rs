@@ -57,7 +57,11 @@ impl Applier<'_> {
         match news {
             News::Repository(new) => {
                 self.remember_repository(id);
-                self.change_backups(id, |it| (it.repository, it.newest, it.extras.verified) = (Some(new), None, None));
+                let forgets_rollout = self.state.level() >= FeatureLevel::KEPT_BACKUPS;
+                self.change_backups(id, |it| {
+                    (it.repository, it.newest, it.extras.verified) = (Some(new), None, None);
+                    it.extras.before_rollout.take_if(|_| forgets_rollout);
+                });
             }
             News::Key(_, copy) => self.add_password(id, &copy),
             News::Made(_, point) => {

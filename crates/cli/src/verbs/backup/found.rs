@@ -97,6 +97,7 @@ impl Read {
     /// has continued: the store does not show whether a customer or only a rehearsal was deleted.
     pub(super) fn leave_out_ended(&mut self, left_out: &mut Vec<(String, String)>) -> Result<(), Failure> {
         left_out.extend(self.erased.drain(..).map(|name| (name, "it was erased, or the key does not open it".to_owned())));
+        let has_changed_store = self.found.iter().any(|it| matches!(it.ending, Some(Ending::ContinuedIn(_))));
         let marked = self.found.extract_if(.., |it| it.ending.is_some()).map(|it| (it.repository, it.ending));
         let marked = marked.chain(self.empty.extract_if(.., |(_, ending)| ending.is_some()));
         left_out.extend(marked.filter_map(|(name, ending)| Some((name, why_ended(&ending?)))));
@@ -107,9 +108,9 @@ impl Read {
         left_out.extend(self.empty.drain(..).map(|(name, _)| (name, "it has no such backup".to_owned())));
         let Some(Found { repository, .. }) = continued else { return Ok(()) };
         let why = "its tenant has returned from it, and the later repository is left out";
-        if self.found.is_empty() {
+        if self.found.is_empty() && !has_changed_store {
             return Err(Failure::failed(format!("{repository} needs a decision: {why}")).hint(format!(
-                "if that return was a rehearsal, run `roadstead restore {repository} --from STORE --recovery-key FILE`; otherwise nothing is missing"
+                "if that return was a rehearsal, run `roadstead restore {repository} --from STORE --recovery-key FILE`; otherwise this repository is not needed"
             )));
         }
         left_out.push((repository, format!("{why} too")));
@@ -236,6 +237,8 @@ mod tests {
         };
         let (first, deleted) = (|last| written("a.key", 1, last), |name| Found { ending: Some(Ending::Deleted), ..written(name, 7, 8) });
         assert_eq!(kept(vec![first(5), deleted("a.6000.key")], &[]), None, "this may have been a rehearsal");
+        let moved = Found { ending: Some(Ending::ContinuedIn("next".to_owned())), ..deleted("a.6000.key") };
+        assert_eq!(kept(vec![first(5), moved], &[]), Some((vec![], 2)));
         assert_eq!(kept(vec![deleted("a.key")], &["a.other"]), Some((vec![], 2)));
         assert_eq!(kept(vec![first(5)], &["a.6000.key"]), None, "this may have been a rehearsal");
         assert_eq!(kept(vec![first(9), deleted("a.6000.key")], &[]), Some((vec!["a.key".to_owned()], 1)), "a rehearsal was deleted");

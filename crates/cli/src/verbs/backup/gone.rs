@@ -7,6 +7,7 @@ use futures::{StreamExt, stream};
 use roadstead_agent::backup::Saved;
 use roadstead_api::v1;
 use roadstead_client::{Client, request_id, send};
+use roadstead_core::rules::backup::key_of;
 use roadstead_wire::backup::tenant_of_repository;
 use roadstead_wire::clone::MAX_INHERITED;
 use serde_json::{Value, json};
@@ -232,6 +233,8 @@ impl Gone<'_> {
         if !new.classes.contains(&class) {
             new.classes.push(class);
         }
+        // The first backup in another store still lists the repositories of the earlier store.
+        inherited.retain(|earlier| key_of(earlier) == key_of(&repository));
         inherited.truncate(MAX_INHERITED);
         let (spec, backup) = (tenant.spec, Some(backup));
         new.tenants.push(v1::CloneTenantRequest {

@@ -218,7 +218,7 @@ impl Row for v1::Migration {
         let stop = self
             .measured_stop
             .as_ref()
-            .or(self.predicted_stop.as_ref())
+            .or(self.predicted_stop.as_ref().filter(|_| self.stage() != v1::MigrationStage::Cleanup))
             .map_or_else(|| "-".to_owned(), |stop| duration_from_wire(stop).to_string());
         let mut cells = vec![
             self.tenant.clone(),
@@ -449,6 +449,7 @@ mod tests {
         let seconds = |seconds| Some(roadstead_wire::values::wire_duration(roadstead_core::model::Millis::from_secs(seconds)));
         let soaking = v1::Migration { stage: v1::MigrationStage::Soak.into(), predicted_stop: seconds(50), ..Default::default() };
         assert!(soaking.cells(false).contains(&"50s".to_owned()));
+        assert!(!v1::Migration { stage: v1::MigrationStage::Cleanup.into(), ..soaking.clone() }.cells(false).contains(&"50s".to_owned()));
         let measured = v1::Migration { measured_stop: seconds(25), old_volume_lost: true, ..soaking };
         assert!(measured.cells(false).contains(&"25s".to_owned()));
         assert!(sentence(&measured).ends_with("has lost its old volumes"));

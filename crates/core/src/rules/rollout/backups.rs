@@ -4,7 +4,7 @@ use super::MAX_LISTED;
 use super::versions::return_version;
 use crate::model::backup::{BackupCommand, Point, RolloutWork};
 use crate::model::rollout::{MemberStatus, Rollout, Skip, Start};
-use crate::model::{Desired, FeatureLevel, Kind, Millis, Rejection, Tenant, TenantId, Timestamp, in_use};
+use crate::model::{Desired, FeatureLevel, Kind, Millis, Rejection, Tenant, TenantId, TenantSpec, Timestamp, in_use};
 use crate::rules::backup::{check_backup, why_paused};
 use crate::state::State;
 
@@ -84,12 +84,24 @@ fn request_for(state: &State, tenant: &Tenant, is_undo: bool) -> Result<BackupCo
     check_backup(state, &request).map(|()| request)
 }
 
+fn changes_store(state: &State, tenant: &Tenant, version: &str) -> bool {
+    let next = TenantSpec { version: version.to_owned(), ..tenant.spec.clone() };
+    state.backup_policy(&tenant.spec).zip(state.backup_policy(&next)).is_some_and(|(present, next)| present.store != next.store)
+}
+
 /// Skips the members for which it is clear from the start that they get no backup or no restore, so that a dry run shows them.
 pub fn skip_without_backups(state: &State, start: &mut Start) {
     let mut listed = 0;
     for chosen in start.members.iter_mut().filter(|chosen| start.options.backup && chosen.skip.is_none()) {
         let is_lasting = |it: &Tenant| !has_never_run(state, it) && (start.is_undo || state.backup_policy(&it.spec).is_none());
-        if let Some(Err(why)) = state.tenant_by_id(chosen.id).filter(is_lasting).map(|tenant| request_for(state, &tenant, start.is_undo)) {
+        let Some(tenant) = state.tenant_by_id(chosen.id) else { continue };
+        let leaves_store = (!start.is_undo && changes_store(state, &tenant, &start.version)).then(|| {
+            refusal(
+                &tenant,
+                "this version has another store, so no undo could restore its backup; change the store in a roll-out of its own",
+            )
+        });
+        if let Some(why) = leaves_store.or_else(|| is_lasting(&tenant).then(|| request_for(state, &tenant, start.is_undo).err())?) {
             listed += 1;
             chosen.skip = Some(if listed > MAX_LISTED { Skip::Unlisted } else { Skip::Refused(why) });
         }

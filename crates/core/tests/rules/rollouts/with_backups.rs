@@ -115,3 +115,21 @@ fn an_undo_restores_only_the_sleepers_that_have_run_since_their_backup() {
     assert_eq!(["a", "b"].map(|it| fleet.state.restore_of(fleet.tenant(it).id).is_some()), [true, false]);
     assert!(having(&fleet, "saved") == ["b"] && fleet.state.is_asleep(fleet.tenant("b").id));
 }
+
+#[test]
+fn a_roll_out_promises_no_backup_that_its_version_would_leave_in_another_store() {
+    let mut fleet = fleet_of(0);
+    add_tenant(&mut fleet, "a", "c0");
+    let mut store = fleet.state.backup_store(&name("vault")).unwrap().spec.clone();
+    store.name = name("next");
+    fleet.must(Ask::Backup(Box::new(BackupCommand::PutStore { spec: store, expected: None })));
+    let mut moved = ClassVersion { version: "moved".to_owned(), ..ClassVersion::clone(fleet.state.class("shop", "saved").unwrap()) };
+    moved.backup.as_mut().unwrap().store = name("next");
+    fleet.must(Ask::PutClass { class: Box::new(moved) });
+    for (version, is_skipped) in [("2", false), ("moved", true)] {
+        let options = RolloutOptions { backup: true, ..cohorts("100%") };
+        let mut start = select(&fleet.state, &name("shop"), version, options, |_| None).unwrap();
+        roadstead_core::rules::rollout::skip_without_backups(&fleet.state, &mut start);
+        assert_eq!(start.members[0].skip.is_some(), is_skipped);
+    }
+}
