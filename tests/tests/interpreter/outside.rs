@@ -122,6 +122,7 @@ async fn only_a_purge_deletes_a_resource_with_an_unknown_finalizer() -> Result<(
     let planned = on_side(job.clone(), Side::Source, &relay.local_addr()?.to_string(), &[]);
     let obstacles = world.kube.move_obstacles(&planned).await?;
     ensure!(matches!(&obstacles[..], [only] if only.starts_with("DBInstance/main has a finalizer")), "{obstacles:?}");
+    a_workload_made_by_hand_is_an_obstacle_beside_custom_resources(&world, &relay.local_addr()?.to_string()).await?;
 
     // The orphan of a failover is stopped like this, and an operator deletes it by hand.
     world.until_condition(&copy_of(&job, Role::Stopped, Side::Source, Stage::Soak), &Condition::Stopped).await?;
@@ -154,6 +155,7 @@ async fn only_a_purge_deletes_a_resource_with_an_unknown_finalizer() -> Result<(
 
     a_dropped_resource_stays_until_it_is_declared_harmless(&world).await?;
     a_dropped_resource_stays_for_the_finalizer_of_an_object_that_it_owns(&world).await?;
+    an_update_revokes_an_annotation_that_was_added_by_hand(&world).await?;
     an_orphan_is_guarded_for_a_resource_that_its_class_lacks(&world).await?;
 
     // A removal deletes a resource that has a `patch` step ahead of the namespace.
@@ -176,6 +178,34 @@ async fn only_a_purge_deletes_a_resource_with_an_unknown_finalizer() -> Result<(
     world.change(&mut unstarted, |rendered| rendered.parts.extend([(Part::Workloads, vec![declared])]));
     world.until_refused(&unstarted, "has not started with its version").await?;
     world.step_until("a purge deletes the old copy", &left, || is_deleted(&world, "purged")).await
+}
+
+async fn a_workload_made_by_hand_is_an_obstacle_beside_custom_resources(world: &World, relay: &str) -> Result<()> {
+    let job = with_workloads(world, 6, "side", vec![resource("side", 6, SCALER)]);
+    world.until_condition(&job, &Condition::Running).await?;
+    add_account(world, "side").await?;
+    let set = from_value(json!({"metadata": {"name": "side"}, "spec": deployment("side", 6).body["spec"]}))?;
+    let set = Api::<StatefulSet>::namespaced(world.client(), "side").create(&PostParams::default(), &set).await?;
+    let owner = json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "name": "side", "uid": set.uid(), "controller": true});
+    let metadata = from_value(json!({"name": "side-0", "ownerReferences": [owner]}))?;
+    Api::<Pod>::namespaced(world.client(), "side").create(&PostParams::default(), &Pod { metadata, ..pod("app", false)? }).await?;
+    let planned = on_side(job, Side::Source, relay, &[]);
+    until("the workload is an obstacle", || async {
+        let obstacles = world.kube.move_obstacles(&planned).await?;
+        ensure!(obstacles.iter().any(|it| it.contains("StatefulSet/side is not in the class")), "{obstacles:?}");
+        Ok(())
+    })
+    .await
+}
+
+async fn an_update_revokes_an_annotation_that_was_added_by_hand(world: &World) -> Result<()> {
+    let (mut job, databases) = (with_database(world, 7, "edited").await?, resources(world, "edited", DATABASE));
+    set_metadata(&databases, "main", json!({"annotations": {HARMLESS_DELETION.0: HARMLESS_DELETION.1}})).await?;
+    let mut changed = resource("edited", 7, DATABASE);
+    changed.body["spec"]["deletionPolicy"] = json!("Delete");
+    world.change(&mut job, |rendered| rendered.parts.extend([(Part::Workloads, vec![changed, resource("edited", 7, SCALER)])]));
+    let is_revoked = || async { Ok(!databases.get("main").await?.annotations().contains_key(HARMLESS_DELETION.0)) };
+    world.step_until("the annotation is gone", &job, is_revoked).await
 }
 
 async fn an_orphan_is_guarded_for_a_resource_that_its_class_lacks(world: &World) -> Result<()> {
@@ -218,7 +248,15 @@ async fn a_dropped_resource_stays_until_it_is_declared_harmless(world: &World) -
     let is_pruned = || async { anyhow::Ok(databases.get("main").await?.metadata.deletion_timestamp.is_some()) };
     assert!(!is_pruned().await?);
     set_metadata(&databases, "main", json!({"annotations": {HARMLESS_DELETION.0: HARMLESS_DELETION.1}})).await?;
-    world.step_until("the resource is pruned", &job, is_pruned).await
+    world.step_until("the resource is pruned", &job, is_pruned).await?;
+
+    // The next version has the resource again, while its controller has not acted on the deletion.
+    let mut again = resource("updated", 3, DATABASE);
+    again.body["spec"]["deletionPolicy"] = json!("Delete");
+    world.change(&mut job, |rendered| rendered.parts.extend([(Part::Workloads, vec![again, resource("updated", 3, SCALER)])]));
+    world.until_reason(&job, "is being deleted").await?;
+    assert_eq!(databases.get("main").await?.data["spec"], json!({"size": 1}));
+    Ok(())
 }
 
 #[tokio::test]

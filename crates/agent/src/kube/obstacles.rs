@@ -9,9 +9,9 @@ use std::time::Duration;
 use k8s_openapi::api::authorization::v1::ResourceAttributes;
 use k8s_openapi::api::batch::v1::CronJob;
 use k8s_openapi::api::core::v1::{Namespace, PersistentVolume, PersistentVolumeClaim, Pod};
-use kube::api::{ListParams, PostParams};
+use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ListParams, PostParams};
 use kube::{Api, ResourceExt};
-use roadstead_class::{Manifest, Rendered, SecretSource, TENANT_LABEL, scales};
+use roadstead_class::{Manifest, Rendered, SecretSource, StopStep, TENANT_LABEL, scales};
 use roadstead_core::model::Role;
 use roadstead_core::model::intent::CopyIntent;
 use roadstead_core::model::migration::{Side, Stage};
@@ -28,7 +28,7 @@ use super::object::secrets::no_template;
 use super::observe::differences::has_secret;
 use super::observe::kinds::listed;
 use super::observe::namespace::{namespace_body, namespace_of, observe_namespace};
-use super::observe::stop_blockers::foreign_work;
+use super::observe::stop_blockers::{StopBlocker, foreign_work, foreign_workloads};
 use super::preflight::admission::{self, ANY_UID, Admission};
 use super::preflight::nodes::Needs;
 use super::preflight::rights::is_allowed;
@@ -98,7 +98,11 @@ async fn before_copy(
             checks.push(uncopied_claims(writer, desired, rendered).await);
             let foreign =
                 |cluster: &ClusterState| Some(foreign_work(cluster, cluster.namespaces.get(&namespace_of(desired))?)?.to_string());
-            checks.push(Ok(Vec::from_iter(foreign(&writer.store.read()))));
+            let foreign = foreign(&writer.store.read());
+            checks.push(match foreign {
+                Some(obstacle) => Ok(vec![obstacle]),
+                None => Box::pin(ownerless_workloads(writer, desired, rendered)).await,
+            });
             checks.push(foreign_cron_jobs(writer, desired).await);
             checks.push(Box::pin(TenantWork::new(writer, desired).outside_obstacles()).await);
             if desired.intent.role == Role::Run {
@@ -184,6 +188,23 @@ async fn uncopied_claims(writer: &Writer, desired: &DesiredTenant, rendered: &Re
         let volume = call_opt(&format!("PersistentVolume/{bound}"), existing.get(bound)).await?;
         if volume.and_then(|volume| volume.spec?.host_path).is_some() {
             found.push(format!("volume {name} is a hostPath volume, which movers may not mount: use `local` or CSI volumes"));
+        }
+    }
+    Ok(found)
+}
+
+/// [`foreign_work`] takes all workloads for those of operators if the class has a custom resource. A workload without an owner was made by
+/// hand, unless the class stops an operator, which need not set owners.
+async fn ownerless_workloads(writer: &Writer, desired: &DesiredTenant, rendered: &Rendered) -> Found {
+    let (namespace, mut found) = (namespace_of(desired), Vec::new());
+    let stops_operator = !rendered.operated.is_empty() || rendered.stop_steps.iter().any(|step| matches!(step, StopStep::Patch(_)));
+    let foreign = writer.store.read().namespaces.get(&namespace).filter(|_| !stops_operator).map(foreign_workloads).unwrap_or_default();
+    for (id, pod) in foreign {
+        // The agent may not watch this kind.
+        let kind = ApiResource::from_gvk(&GroupVersionKind::gvk("apps", "v1", &id.kind));
+        let api = Api::<DynamicObject>::namespaced_with(writer.client.clone(), &namespace, &kind);
+        if call_opt(&id.to_string(), api.get(&id.name)).await?.is_some_and(|workload| workload.owner_references().is_empty()) {
+            found.push(StopBlocker::ForeignPod(&pod, &id.to_string()).to_string());
         }
     }
     Ok(found)

@@ -9,13 +9,15 @@ use std::time::Duration;
 use futures::{StreamExt, stream};
 use kube::Api;
 use kube::api::{ApiResource, DynamicObject, ListParams, ObjectMeta};
-use roadstead_class::{HARMLESS_DELETION, ObjectId, may_reach_outside};
+use roadstead_class::{HARMLESS_DELETION, Manifest, ObjectId, may_reach_outside};
 use roadstead_core::model::Role;
 use roadstead_core::reconcile::Part;
+use serde_json::json;
 use tokio::time::{Instant, timeout_at};
 
 use super::work::TenantWork;
 use crate::interpreter::Failed;
+use crate::kube::copies::MOVE_MANAGER;
 use crate::kube::object::LiveObject;
 use crate::kube::object::finalizers::{has_unknown_finalizer, is_declared_harmless};
 use crate::kube::observe::ownership::may_delete_outside;
@@ -106,6 +108,16 @@ impl TenantWork<'_> {
             self.writer.store.change_namespace(&self.namespace, |ns| ns.owners_of_outside.extend([live.uid.clone()]));
         }
         Ok(self.read_namespace(|_, ns| Some(may_delete_outside(ns, id, live))) == Some(true))
+    }
+
+    /// Removes an annotation that a person has added to a resource which was just applied. The class may have overwritten the settings
+    /// for which the annotation vouches.
+    pub(super) async fn revoke_harmless(&self, manifest: &Manifest) -> Result<(), Failed> {
+        let (annotation, id) = (HARMLESS_DELETION.0, &manifest.id);
+        if manifest.body["metadata"]["annotations"][annotation].is_null() && self.live(id).is_some_and(|live| live.is_declared_harmless) {
+            self.writer.merge(id, &self.namespace, json!({"metadata": {"annotations": {annotation: null}}}), MOVE_MANAGER).await?;
+        }
+        Ok(())
     }
 
     /// Whether a spare has a resource that its UID does not name. Customers that took other spares may use what that stands for.

@@ -17,6 +17,7 @@ use crate::kube::object::{READ_BY_ANNOTATION, version};
 use crate::kube::observe::differences::{apply_hash, body_to_apply, check_object, is_starting, part_hash};
 use crate::kube::observe::failed_pods::pod_to_replace;
 use crate::kube::observe::namespace::{namespace_body, namespace_differs};
+use crate::kube::observe::ownership::is_being_finalized;
 use crate::kube::observe::repairs::is_repair;
 use crate::kube::observe::switching::opens;
 use crate::kube::observe::unread::note_before_change;
@@ -55,6 +56,7 @@ impl TenantWork<'_> {
             }
             if self.put_object(rendered, &*self.as_before_stop(rendered, manifest).await?).await? {
                 in_sync = false;
+                Box::pin(self.revoke_harmless(manifest)).await?;
                 self.open_new_pods(rendered, manifest).await?;
             }
             self.record_ceded_of(rendered, &manifest.id).await?;
@@ -143,6 +145,9 @@ impl TenantWork<'_> {
                 return Err(errors::retry("the tenant's namespace no longer exists"));
             };
             let live = cluster.object(ns, &manifest.id);
+            if live.is_some_and(|live| is_being_finalized(&manifest.id, live)) {
+                return Ok(false);
+            }
             let difference = match live.map(|live| check_object(&cluster, ns, manifest, rendered, live)) {
                 Some(Ok(())) if ns.unapplied.contains(&manifest.id) => Some("its rendering".to_owned()),
                 Some(Ok(())) => return Ok(false),

@@ -59,6 +59,11 @@ pub(crate) fn may_delete_outside(ns: &NamespaceState, id: &ObjectId, live: &Live
     (live.has_unknown_finalizer || owns_outside) && ns.recorded().is_none_or(|record| !record.operated.contains(&id.to_string()))
 }
 
+/// Whether a controller has yet to act on the deletion of a resource. A change could take away the setting that makes it keep a database.
+pub(crate) fn is_being_finalized(id: &ObjectId, live: &LiveObject) -> bool {
+    live.deleting && roadstead_class::may_reach_outside(&id.api_version, &id.kind)
+}
+
 /// Whether the agent may delete an object that it has created. Claims are only deleted with their namespace.
 pub(crate) fn may_delete(id: &ObjectId, live: &LiveObject) -> bool {
     id.kind != "PersistentVolumeClaim" && !live.controlled && !live.deleting && !live.managed.is_empty()

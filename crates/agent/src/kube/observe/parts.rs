@@ -8,7 +8,7 @@ use roadstead_core::reconcile::{Part, PartSeen};
 use super::comparison::Comparison;
 use super::differences::{apply_hash, check_object, is_starting, kept_copy, part_hash, secret_differs};
 use super::namespace::namespace_differs;
-use super::ownership::{generated_hash, was_generated};
+use super::ownership::{generated_hash, is_being_finalized, was_generated};
 use super::stop_blockers::{is_vanished_recorded, stop_blocker};
 use super::{failed_pods, given, hooks, jobs, lock, old_pods, operators, outgoing};
 use crate::given_secrets;
@@ -284,6 +284,10 @@ impl Comparison<'_> {
             return None;
         };
         found.existing += 1;
+        if is_being_finalized(id, live) {
+            found.waits.get_or_insert_with(|| format!("{id}: is being deleted"));
+            return None;
+        }
         if let Err(difference) = check_object(self.cluster, self.ns, manifest, rendered, live) {
             let applied = self.ns.applied.get(&id.to_string());
             if applied

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use roadstead_class::is_custom_resource;
+use roadstead_class::{ObjectId, is_custom_resource};
 use roadstead_core::model::migration::{Side, Stage};
 
 use super::jobs::as_run;
@@ -154,6 +154,16 @@ pub(crate) fn foreign_work<'a>(cluster: &'a ClusterState, ns: &'a NamespaceState
         let mut active = objects(cluster, ns).filter(|(.., live)| knows_all && !live.stopped && !live.deleting);
         active.find(|(kind, name, _)| !is_own(kind, name)).map(|(kind, name, _)| StopBlocker::ForeignController(kind, name))
     })
+}
+
+/// The Deployments and StatefulSets that have pods and are not in the class, each with one pod.
+pub(crate) fn foreign_workloads(ns: &NamespaceState) -> BTreeMap<ObjectId, String> {
+    let Some(record) = ns.recorded() else { return BTreeMap::new() };
+    let workloads = ns.pods.iter().filter(|(_, pod)| !pod.ended && !pod.deleting).filter_map(|(pod_name, pod)| {
+        let (kind, name) = pod.owner.split_once('/').filter(|(kind, _)| matches!(*kind, "Deployment" | "StatefulSet"))?;
+        Some((ObjectId { api_version: "apps/v1".to_owned(), kind: kind.to_owned(), name: name.to_owned() }, pod_name.to_string()))
+    });
+    workloads.filter(|(id, _)| record.objects.iter().all(|own| own.id() != *id)).collect()
 }
 
 /// Returns a volume that is still attached. Ignores nodes with a holder, because the holder keeps the volumes attached.
