@@ -121,7 +121,7 @@ async fn a_backup_brings_files_and_secrets_back_after_a_mistake_and_after_the_lo
     forget_the_failover(&world, &service, &key).await?;
     change_the_store(&world)?;
     let old = repository.parent().context("no store")?.display().to_string();
-    let recovery = ["restore", "--from", &old, "--recovery-key", &key, "--dry-run"];
+    let recovery = ["restore", "anvils", "--from", &old, "--recovery-key", &key, "--dry-run"];
     until("the old repository is marked", async || says(&world.watch(&recovery)?, &["has later backups in store/next"])).await
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use roadstead_api::v1;
 use roadstead_class::Class;
 use roadstead_core::model::backup::{BackupCommand, NewTenant, Source};
-use roadstead_core::model::{Ask, FeatureLevel, Principal, TenantSpec};
+use roadstead_core::model::{Ask, Desired, FeatureLevel, Principal, TenantSpec};
 use roadstead_core::state::State;
 use roadstead_wire::backup::{store, tenant_of_repository};
 use roadstead_wire::check::Check;
@@ -41,6 +41,7 @@ pub(super) fn prepare(state: &State, request: &v1::CloneTenantRequest, new: &mut
         other.is_some_and(|other| other.spec.owner != new.spec.owner && !other.spec.is_spare())
     };
     let all = [
+        (!is_clone && new.spec.desired != Desired::Running, "it returns hibernated, as it was at its backup: `roadstead wake` starts it"),
         (
             uses("tenant.uid") && matches!(new.source, Source::RepositoryV2 { data_uid: Some(uid), .. } if is_uid_taken(uid)),
             "a tenant of another owner has the same `tenant.uid`: both share whatever their classes name by it outside of their namespaces",

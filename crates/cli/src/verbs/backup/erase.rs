@@ -39,7 +39,9 @@ pub(in crate::verbs) async fn erase(
     })?;
     let tenant = client.tenant(name, false).await?;
     if status_of(&tenant).origin.is_some() {
-        return Err(Failure::failed(format!("tenant/{name} has no backups of its own yet")).hint("purge it without --erase"));
+        let v1::BackupStatus { store, repository, .. } = status_of(&tenant);
+        let next = format!("purge it without --erase; {repository} then stays in store/{store}, and a recovery can bring its data back");
+        return Err(Failure::failed(format!("tenant/{name} has no backups of its own yet")).hint(next));
     }
     let request = v1::EraseBackupsRequest { request_id: request_id(), tenant: name.to_owned(), dry_run };
     let now = send!(client, &what, backup, erase_backups, request)?.revision.as_ref().and_then(revision).unwrap_or_default();

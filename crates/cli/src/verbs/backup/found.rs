@@ -34,9 +34,14 @@ pub(super) struct Found {
 }
 
 impl Found {
-    /// Orders the repositories of one tenant, also after a clock was ahead.
-    fn last_date(&self) -> (i64, i32) {
-        began(&self.backup).max(start_of(&self.repository))
+    /// Whether the tenant of this repository has returned from `earlier`, directly or not. No clock affects this.
+    fn continues(&self, earlier: &Self) -> bool {
+        self.saved.inherited.contains(&earlier.repository)
+    }
+
+    /// Whether this repository got no backup after `later` had begun to continue it.
+    fn ends_before(&self, later: &str) -> bool {
+        key_of(later) == key_of(&self.repository) && began(&self.backup) <= start_of(later)
     }
 }
 
@@ -66,12 +71,12 @@ impl Read {
                 let repository = Repository::of_environment(location.clone(), recover(name, key).unwrap_or_default());
                 let error = match repository.survey().await {
                     Ok(Survey::Readable { backups, is_damaged, ending }) => {
-                        choose(store, name, repository, &backups, at).await.map(|found| {
+                        choose(store, name, repository, &backups, ending.clone(), at).await.map(|found| {
                             if is_damaged {
                                 print_note!("warning: {location} has a damaged snapshot, which may be its last backup: run `restic check`");
                             }
-                            read.empty.extend(found.is_none().then(|| (name.clone(), ending.clone())));
-                            read.found.extend(found.map(|found| Found { ending, ..found }));
+                            read.empty.extend(found.is_none().then(|| (name.clone(), ending)));
+                            read.found.extend(found);
                             is_read = true;
                         })
                     }
@@ -90,6 +95,11 @@ impl Read {
             }
             read.erased.extend((!is_read).then(|| name.clone()));
         }
+        // After a wrong clock, only its exact time identifies a backup.
+        let is_exact = |it: &Found| at.is_some_and(|at| began(&it.backup) == (at.as_second(), at.subsec_nanosecond()));
+        if read.found.iter().any(is_exact) {
+            read.found.retain(is_exact);
+        }
         Ok(read)
     }
 
@@ -97,20 +107,25 @@ impl Read {
     /// has continued: the store does not show whether a customer or only a rehearsal was deleted.
     pub(super) fn leave_out_ended(&mut self, left_out: &mut Vec<(String, String)>) -> Result<(), Failure> {
         left_out.extend(self.erased.drain(..).map(|name| (name, "it was erased, or the key does not open it".to_owned())));
-        let has_changed_store = self.found.iter().any(|it| matches!(it.ending, Some(Ending::ContinuedIn(_))));
-        let marked = self.found.extract_if(.., |it| it.ending.is_some()).map(|it| (it.repository, it.ending));
-        let marked = marked.chain(self.empty.extract_if(.., |(_, ending)| ending.is_some()));
-        left_out.extend(marked.filter_map(|(name, ending)| Some((name, why_ended(&ending?)))));
-        // A repository with later backups belongs to a tenant that ran on beside a rehearsal.
-        let is_continued =
-            |it: &mut Found| left_out.iter().any(|(name, _)| key_of(name) == key_of(&it.repository) && start_of(name) >= it.last_date());
-        let continued = self.found.extract_if(.., is_continued).max_by_key(Found::last_date);
+        let unwritten = self.empty.extract_if(.., |(_, ending)| ending.is_some());
+        left_out.extend(unwritten.filter_map(|(name, ending)| Some((name, why_ended(&ending?)))));
+        let marked = Vec::from_iter(self.found.extract_if(.., |it| it.ending.is_some()));
+        // A repository with later backups belongs to a tenant that ran on beside a rehearsal. Without a backup, only a name shows a return.
+        let is_continued = |it: &Found| {
+            let has_ended = marked.iter().any(|later| later.continues(it)) && is_succeeded(it, self.found.iter().chain(&marked));
+            has_ended || left_out.iter().any(|(name, _)| it.ends_before(name))
+        };
+        let names = BTreeSet::from_iter(self.found.iter().filter(|it| is_continued(it)).map(|it| it.repository.clone()));
+        let continued = self.found.extract_if(.., |it| names.contains(&it.repository)).max_by_key(|it| it.saved.inherited.len());
+        let has_changed_store = marked.iter().any(|it| matches!(it.ending, Some(Ending::ContinuedIn(_))));
+        left_out.extend(marked.into_iter().filter_map(|it| Some((it.repository, why_ended(&it.ending?)))));
         left_out.extend(self.empty.drain(..).map(|(name, _)| (name, "it has no such backup".to_owned())));
         let Some(Found { repository, .. }) = continued else { return Ok(()) };
         let why = "its tenant has returned from it, and the later repository is left out";
         if self.found.is_empty() && !has_changed_store {
             return Err(Failure::failed(format!("{repository} needs a decision: {why}")).hint(format!(
-                "if that return was a rehearsal, run `roadstead restore {repository} --from STORE --recovery-key FILE`; otherwise this repository is not needed"
+                "if that return was a rehearsal, run `roadstead restore {repository} --from STORE --recovery-key FILE`; otherwise \
+                 this repository is not needed"
             )));
         }
         left_out.push((repository, format!("{why} too")));
@@ -125,6 +140,11 @@ impl Read {
     }
 }
 
+/// Whether one of `all` has gone on from the last backup of `earlier`.
+fn is_succeeded<'a>(earlier: &Found, all: impl IntoIterator<Item = &'a Found>) -> bool {
+    all.into_iter().any(|later| later.continues(earlier) && earlier.ends_before(&later.repository))
+}
+
 fn why_ended(ending: &Ending) -> String {
     match ending {
         Ending::Deleted => "its tenant was deleted".to_owned(),
@@ -137,6 +157,7 @@ async fn choose(
     name: &str,
     repository: Repository,
     points: &BTreeSet<Point>,
+    ending: Option<Ending>,
     at: Option<jiff::Timestamp>,
 ) -> Result<Option<Found>, Failed> {
     let all = Vec::from_iter(points.iter().map(wire_point));
@@ -148,7 +169,8 @@ async fn choose(
         repository: name.to_owned(),
         since: all.iter().map(began).min().unwrap_or_default(),
         doubtful: (at.is_none() && points.last() != Some(point)).then(last_times),
-        ending: None,
+        // At the wanted time, the tenant may not have left this store yet.
+        ending: ending.filter(|it| *it == Ending::Deleted || at.is_none() || points.last() == Some(point)),
         saved: repository.saved(point).await?,
         backup,
     }))
@@ -162,14 +184,22 @@ fn latest(name: &str, mut found: Vec<Found>) -> Result<Found, Failure> {
     if owners.len() > 1 {
         return Err(Failure::failed(format!("several owners had a tenant/{name}: {each}")).hint("name one repository"));
     }
-    found.sort_by_key(Found::last_date);
+    // Dates decide only between repositories that have nothing else to order them.
+    let continued = BTreeSet::from_iter(found.iter().flat_map(|it| it.saved.inherited.clone()));
+    let living = found.iter().filter(|it| it.ending.is_none() && !continued.contains(&it.repository));
+    let living = BTreeSet::from_iter(living.map(|it| key_of(&it.repository).to_owned()));
+    let is_discarded = |it: &Found| it.ending.is_some() && living.contains(key_of(&it.repository));
+    found.sort_by_key(|it| (!continued.contains(&it.repository) && !is_discarded(it), began(&it.backup)));
     if let Some(last) = found.last()
         && let Some(other) = found.iter().rfind(|it| it.repository != last.repository)
     {
-        if began(&other.backup) > last.since.max(start_of(&last.repository)) {
+        let mut open = found.iter().filter(|it| it.repository != last.repository && !is_discarded(it) && !is_succeeded(it, &found));
+        let is_sibling =
+            |it: &Found| it.ending.is_none() && key_of(&it.repository) == key_of(&last.repository) && !continued.contains(&it.repository);
+        if open.any(|it| is_sibling(it) || began(&it.backup) > last.since) {
             return Err(Failure::failed(format!("tenant/{name} ran twice, as in a rehearsal: {each}")).hint("name one repository"));
         }
-        if last.ending.is_some() || !last.saved.inherited.contains(&other.repository) {
+        if last.ending.is_some() || !last.continues(other) {
             print_note!("warning: tenant/{name} has several repositories, and the latest backup wins: {each}");
         } else {
             print_note!("note: tenant/{name} has returned before; if that was a rehearsal, name its repository {}", other.repository);
@@ -196,7 +226,7 @@ mod tests {
 
     fn written(repository: &str, first: i64, last: u64) -> Found {
         let backup = v1::Backup { time: Some(wire_timestamp(Timestamp(last * 1000))), ..Default::default() };
-        let saved = Saved::default();
+        let saved = Saved { inherited: Vec::from_iter(continues_since(repository).map(|_| "a.key".to_owned())), ..Saved::default() };
         Found {
             store: "vault".to_owned(),
             repository: repository.to_owned(),
@@ -221,6 +251,15 @@ mod tests {
     }
 
     #[test]
+    fn no_date_decides_between_two_returns_or_for_a_deleted_tenant() {
+        let chosen = |ending| {
+            let discarded = Found { ending, ..written("a.900000.key", 900, 901) };
+            latest("a", vec![written("a.key", 1, 5), discarded, written("a.6000.key", 6, 9)]).ok().map(|it| it.repository)
+        };
+        assert_eq!([None, Some(Ending::Deleted)].map(chosen), [None, Some("a.6000.key".to_owned())]);
+    }
+
+    #[test]
     fn only_the_latest_repository_must_end_with_a_backup() {
         let doubtful = |found| Found { doubtful: Some(Vec::new()), ..found };
         assert!(latest("acme", vec![written("new", 6, 9), doubtful(written("old", 1, 5))]).is_ok());
@@ -239,6 +278,8 @@ mod tests {
         assert_eq!(kept(vec![first(5), deleted("a.6000.key")], &[]), None, "this may have been a rehearsal");
         let moved = Found { ending: Some(Ending::ContinuedIn("next".to_owned())), ..deleted("a.6000.key") };
         assert_eq!(kept(vec![first(5), moved], &[]), Some((vec![], 2)));
+        let sibling = kept(vec![first(5), deleted("a.900000.key"), written("a.6000.key", 6, 9)], &[]);
+        assert_eq!(sibling, Some((vec!["a.6000.key".to_owned()], 2)));
         assert_eq!(kept(vec![deleted("a.key")], &["a.other"]), Some((vec![], 2)));
         assert_eq!(kept(vec![first(5)], &["a.6000.key"]), None, "this may have been a rehearsal");
         assert_eq!(kept(vec![first(9), deleted("a.6000.key")], &[]), Some((vec!["a.key".to_owned()], 1)), "a rehearsal was deleted");

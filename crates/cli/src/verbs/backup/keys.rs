@@ -126,9 +126,10 @@ pub(super) struct Keys {
 impl Keys {
     /// Keeps only the store at this location. If the fleet has none there, it gets one without a name, for the only key.
     pub(super) fn limit_to(&mut self, location: &str) -> Result<(), Failure> {
-        let is_there = |store: &v1::BackupStore| {
-            store.spec.as_ref().is_some_and(|it| it.location.trim_end_matches('/') == location.trim_end_matches('/'))
-        };
+        // Stores with other keys may have the same location.
+        let there = self.stores().filter(|(_, spec, _)| spec.location.trim_end_matches('/') == location.trim_end_matches('/'));
+        let names = Vec::from_iter(there.map(|(name, ..)| name.to_owned()));
+        let is_there = |store: &v1::BackupStore| names.contains(&store.name);
         (self.stores, self.hidden) = std::mem::take(&mut self.stores).into_iter().partition(is_there);
         if self.stores.is_empty() {
             let [key] = &self.keys[..] else { return Err(Failure::usage("--from needs the one recovery key of its store")) };

@@ -7,7 +7,7 @@ use crate::model::backup::{Backups, Point};
 use crate::model::{Name, Revision, Timestamp};
 
 /// Keeps the names of two returns from the same future date apart.
-const SPREAD_MS: u64 = 3_600_000;
+const SPREAD_MS: u64 = 5_000;
 
 /// The part of a repository's name or location from which its password is derived.
 #[must_use]
@@ -16,10 +16,9 @@ pub fn key_of(repository: &str) -> &str {
 }
 
 /// The name of the repository that continues `old`. The time keeps the repositories of several returns apart. It follows the
-/// dates of `old` and of the `restored` backup even if a clock was ahead, so that it gives the order of the repositories.
+/// date of the `restored` backup even if a clock is wrong, so that later backups in `old` can be told apart.
 pub(crate) fn continuation(old: &str, restored: Timestamp, tenant: &Name, now: Timestamp) -> String {
-    let last = restored.max(continues_since(old).unwrap_or_default());
-    let time = if now >= last { now.0 } else { last.0.saturating_add(last.since(now).0 % SPREAD_MS) };
+    let time = if now >= restored { now.0 } else { restored.0.saturating_add(restored.since(now).0 % SPREAD_MS) };
     format!("{tenant}.{time}.{}", key_of(old))
 }
 
