@@ -54,17 +54,11 @@ impl<'a> Applier<'a> {
         self.fail_rescued_member(before.as_deref(), &after);
         self.await_started_member(before.as_deref(), &after);
         self.await_moved_member(before.as_deref(), &after);
-        if before.as_ref().is_some_and(|before| before.phase.is_purged() != after.phase.is_purged()) {
-            self.touch_purged_relatives(after.id);
-        }
         let facts = self.state.records.tenant_facts.shared(&after.id);
         self.changes.push(Change::Tenant { before, after: Some(after), facts });
     }
 
     pub(super) fn drop_tenant(&mut self, id: TenantId) {
-        if self.state.relatives(id).next().is_some() && self.state.tenant_by_id(id).is_some_and(|tenant| !tenant.phase.is_purged()) {
-            self.touch_purged_relatives(id);
-        }
         let before = self.state.remove_tenant(id).map(Arc::new);
         self.follow_planned_move(id, None);
         self.changes.push(Change::Tenant { before, after: None, facts: None });

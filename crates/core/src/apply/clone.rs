@@ -28,11 +28,14 @@ impl Applier<'_> {
         self.state.records.backups.insert(id, Backups { extras, since, repository, ..Backups::default() });
         data_uid.into_iter().for_each(|uid| self.state.set_data_uid(id, uid));
         if self.state.level() >= FeatureLevel::RETURNING_TENANTS {
-            match origin {
-                Origin::CloneOf(original) => self.state.join_family(id, original, false),
-                Origin::Gone => self.state.join_family(id, data_uid.unwrap_or(id), true),
+            let original = match origin {
+                Origin::CloneOf(original) => original,
+                Origin::Gone => data_uid.unwrap_or(id),
+            };
+            self.state.join_family(id, original);
+            if self.state.tenant_by_id(original).is_some_and(|it| it.phase.is_purged()) {
+                self.touch_places(original);
             }
-            self.touch_purged_relatives(id);
         }
         if matches!(new.source, Source::RepositoryV2 { .. }) {
             self.state.skip_uids_of_lost_fleets(since);
@@ -65,13 +68,6 @@ impl Applier<'_> {
                 (uid, record.map(|it| it.extras.earlier.clone()).unwrap_or_default())
             }
             (_, Origin::Gone) => (None, Vec::new()),
-        }
-    }
-
-    /// Call this when a tenant begins or ceases to live. If no relative lives, that decides what their purges may delete.
-    pub(super) fn touch_purged_relatives(&mut self, id: TenantId) {
-        if !self.state.has_living_relative(id) {
-            self.state.relatives(id).collect::<Vec<_>>().into_iter().for_each(|other| self.touch_places(other));
         }
     }
 

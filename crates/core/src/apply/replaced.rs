@@ -27,6 +27,16 @@ pub fn take_over(backup: &mut State, replaced: &State) {
     }
     if replaced.level().min(backup.level()) >= FeatureLevel::KEPT_BACKUPS {
         hold_backups(backup, replaced);
+        keep_families(backup, replaced);
+    }
+}
+
+/// A clone or a restored copy that the backup lacks runs on as an orphan, and may use its original's outside resources.
+fn keep_families(backup: &mut State, replaced: &State) {
+    for id in replaced.backed_up().filter(|id| replaced.may_share_outside(*id)) {
+        if backup.tenant_by_id(id).is_some() {
+            backup.join_family(id, id);
+        }
     }
 }
 

@@ -81,7 +81,7 @@ fn keeps_outside(fleet: &Fleet, tenant: &str) -> (bool, Revision) {
 }
 
 #[test]
-fn a_purge_keeps_outside_resources_until_the_original_and_all_clones_are_purged() {
+fn a_purge_keeps_outside_resources_even_after_its_relatives_are_purged_because_they_can_return() {
     for [first, second, last] in [["other", "twin", "third"], ["twin", "third", "other"]] {
         let mut fleet = fleet_with_template("");
         add_clone(&mut fleet, "other", "twin");
@@ -91,7 +91,8 @@ fn a_purge_keeps_outside_resources_until_the_original_and_all_clones_are_purged(
             assert!(keeps_outside(&fleet, tenant).0, "{tenant}");
         }
         purge(&mut fleet, last);
-        assert_eq!([first, second, last].map(|it| keeps_outside(&fleet, it)), [(false, fleet.state.revision()); 3]);
+        assert_eq!([first, second, last].map(|it| keeps_outside(&fleet, it).0), [true; 3]);
+        fleet.check();
     }
 }
 
@@ -185,4 +186,15 @@ fn no_tenant_after_a_return_gets_the_uid_of_one_that_stays_in_the_store() {
     add_tenant(&mut fleet, "new", "c3");
     assert!(fleet.tenant("new").id.0 > OLD_UID.0 + 1_000_000);
     fleet.check();
+}
+
+#[test]
+fn a_restore_of_the_service_does_not_forget_that_a_tenant_was_cloned() {
+    let mut fleet = fleet_with_template("");
+    let mut backup = fleet.clone();
+    add_clone(&mut fleet, "other", "twin");
+    roadstead_core::apply::take_over(&mut backup.state, &fleet.state);
+    purge(&mut backup, "other");
+    assert!(keeps_outside(&backup, "other").0);
+    backup.check();
 }

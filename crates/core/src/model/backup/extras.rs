@@ -15,11 +15,7 @@ pub(crate) enum DataUid {
 /// Where the data of a clone or a returned tenant began. Requires the same level as [`DataUid`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Family {
-    V1 {
-        first: TenantId,
-        /// Whether the data has come from a store, so that its original may live in another fleet.
-        has_returned: bool,
-    },
+    V1 { first: TenantId },
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
