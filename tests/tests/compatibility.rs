@@ -18,7 +18,7 @@ const KINDS: [&str; 5] = ["tenants", "clusters", "pools", "classes", "policy"];
 /// Kinds that the earliest archives do not have.
 const LATER_KINDS: [&str; 1] = ["windows"];
 /// Fields that are not compared: they change with time or after a restore, or contain messages for people.
-const CHANGING: [&str; 4] = ["fenced", "lastContact", "lastContactAge", "reason"];
+const CHANGING: [&str; 5] = ["fenced", "heldUntil", "lastContact", "lastContactAge", "reason"];
 
 /// The extracted archive of each format version.
 fn archives() -> Result<Vec<TempDir>> {

@@ -38,7 +38,7 @@ expect() {
   "$roadstead" admin status -o json > "expected/$1/status.json"
 }
 
-# A `dev` folder: a running, a hibernated, a deleted and a moved tenant, and one that took a spare, each with a file in its volume.
+# A `dev` folder: a running, a hibernated, a cloned, a deleted and a moved tenant, and one that took a spare, each with a file.
 "$roadstead" dev --data dev --replicas 1 --clusters 2 > dev.log 2>&1 &
 process=$!
 export ROADSTEAD_CONFIG="$work/dev/config.yaml"
@@ -56,6 +56,11 @@ echo "written by taken" > "$(echo dev/clusters/*/tenants/"$("$roadstead" get ten
 "$roadstead" get tenant hibernated -o yaml | sed 's/^spec:$/&\n  backup: {store: local, every: 24h, verify: 300d}/' | "$roadstead" apply -f -
 "$roadstead" backup hibernated --watch
 "$roadstead" backup verify hibernated
+"$roadstead" clone hibernated cloned --wait
+"$roadstead" wake cloned --wait
+echo "written by cloned" > "$(echo dev/clusters/*/tenants/*cloned*/volumes/data)/note"
+"$roadstead" backup cloned --watch
+"$roadstead" get tenant cloned -o json | jq 'del(.spec.backup)' | "$roadstead" apply -f -
 "$roadstead" delete tenant deleted --wait
 retry "$roadstead" move moved --soak 30d --watch
 retry has_spare
