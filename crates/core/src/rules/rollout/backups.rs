@@ -28,9 +28,6 @@ pub(crate) fn prepared(state: &State, rollout: &Rollout, tenant: &Tenant, now: T
         return Ok(Prepared::Waits);
     }
     let request = request_for(state, tenant, rollout.is_undo)?;
-    if matches!(&request, BackupCommand::Restore(_, point) if has_slept_since(state, tenant.id, point)) {
-        return Ok(Prepared::Yes(None));
-    }
     let Some((record, work)) = state.backups_of(tenant.id).zip(work_of(state, rollout, tenant.id)) else {
         return Ok(Prepared::Needs(request));
     };
@@ -53,12 +50,6 @@ fn has_never_run(state: &State, tenant: &Tenant) -> bool {
     let is_stopped =
         tenant.phase.binding().is_none() || tenant.spec.desired != Desired::Running && state.backup_policy(&tenant.spec).is_some();
     is_stopped && state.facts_of(tenant.id).is_none() && state.recovery_point(tenant.id).is_none()
-}
-
-/// Whether a sleeper still has the data of this backup, so that a restore would only wake it.
-fn has_slept_since(state: &State, id: TenantId, point: &Point) -> bool {
-    let sleeps = state.sleep_of(id).is_some_and(|sleep| sleep.is_asleep && sleep.events.iter().all(|it| it.revision <= point.revision));
-    sleeps && state.has_untried_version(id) && state.level() >= FeatureLevel::ADMITTED_SHARES
 }
 
 fn refusal(tenant: &Tenant, problem: &str) -> Rejection {

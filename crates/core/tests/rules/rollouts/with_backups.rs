@@ -6,6 +6,7 @@ use roadstead_core::model::sleep::Activity;
 
 use super::*;
 use crate::common::backups::{add_tenant, back_up, end_stage, news, restore_of};
+use crate::common::sleep::put_share;
 
 /// `a` and `b` wait for their backups, and `t0` has no policy.
 fn begun() -> Fleet {
@@ -93,7 +94,7 @@ fn an_undo_brings_back_the_policy_that_a_restore_has_kept() {
 }
 
 #[test]
-fn an_undo_restores_only_the_sleepers_that_have_run_since_their_backup() {
+fn an_undo_restores_every_sleeper_as_soon_as_its_cluster_has_room() {
     let mut fleet = fleet_of(0);
     for (tenant, activity) in [("a", Activity::Awake), ("b", Activity::Asleep)] {
         add_tenant(&mut fleet, tenant, "c0");
@@ -108,12 +109,17 @@ fn an_undo_restores_only_the_sleepers_that_have_run_since_their_backup() {
     pass(&mut fleet, 1);
     assert_eq!(having(&fleet, "2"), ["a", "b"]);
     fleet.report_sleep("a", Activity::Asleep);
+    fleet.must(put_share(50));
+    fleet.must(Ask::Report(Box::new(report("c0", Some(capacity(100)), Vec::new()))));
     let mut start = select_undo(&fleet.state, fleet.state.rollout_of("shop").unwrap(), |_| None);
     start.options.backup = true;
     fleet.must(Ask::Rollout(RolloutAsk::Start(Box::new(start))));
     pass(&mut fleet, 1);
-    assert_eq!(["a", "b"].map(|it| fleet.state.restore_of(fleet.tenant(it).id).is_some()), [true, false]);
-    assert!(having(&fleet, "saved") == ["b"] && fleet.state.is_asleep(fleet.tenant("b").id));
+    let restoring = |fleet: &Fleet| ["a", "b"].map(|it| fleet.state.restore_of(fleet.tenant(it).id).is_some());
+    assert!(matches!(restoring(&fleet), [true, false] | [false, true]), "only one has room");
+    fleet.must(Ask::Report(Box::new(report("c0", Some(capacity(1000)), Vec::new()))));
+    pass(&mut fleet, 1);
+    assert_eq!(restoring(&fleet), [true, true], "b may have woken without a report");
 }
 
 #[test]
