@@ -127,6 +127,11 @@ pub trait Interpreter: Clone + Send + Sync + 'static {
     /// The error names the objects that must be listed or read first.
     fn find_orphans(&self, is_named: impl Fn(TenantId) -> bool) -> Result<Vec<(TenantId, TenantSeen)>, Failed>;
 
+    /// Keeps an operator from deleting a stopped orphan together with something outside of the cluster.
+    fn guard_orphan(&self, _id: TenantId) -> impl Future<Output = Result<(), Failed>> + Send {
+        async { Ok(()) }
+    }
+
     /// The state of one tenant that the intent does not name; `None` if it is unknown.
     fn observe_orphan(&self, _id: TenantId) -> Option<TenantSeen> {
         None

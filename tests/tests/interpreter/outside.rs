@@ -216,7 +216,16 @@ async fn an_orphan_is_guarded_for_a_resource_that_its_class_lacks(world: &World)
     resources(world, "orphan", DATABASE).create(&PostParams::default(), &from_value(body)?).await?;
     job.intent.role = Role::Stopped;
     let is_guarded = || async { Ok(namespaces(world).get("orphan").await?.annotations().contains_key(OUTSIDE_ANNOTATION)) };
-    world.step_until("the namespace is guarded", &job, is_guarded).await
+    world.step_until("the namespace is guarded", &job, is_guarded).await?;
+
+    // A copy that was stopped before it got the resource has no guard until it becomes an orphan.
+    set_metadata(&namespaces(world), "orphan", json!({"annotations": {OUTSIDE_ANNOTATION: null}})).await?;
+    until("the stopped orphan is guarded", || async {
+        world.kube.guard_orphan(job.intent.id).await?;
+        ensure!(namespaces(world).get("orphan").await?.annotations().contains_key(OUTSIDE_ANNOTATION));
+        Ok(())
+    })
+    .await
 }
 
 async fn a_dropped_resource_stays_for_the_finalizer_of_an_object_that_it_owns(world: &World) -> Result<()> {

@@ -2,11 +2,13 @@
 //! reported capacity, their resources count as `used_by_others`.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use roadstead_core::model::intent::{TenantIntent, VolumeIntent};
 use roadstead_core::model::orphans::MAX_ORPHANS;
 use roadstead_core::model::{Name, Role, TenantId};
 use roadstead_core::reconcile::VolumeSeen;
+use tokio::task::JoinSet;
 use tracing::{info, warn};
 
 use super::observations::Observations;
@@ -14,6 +16,8 @@ use crate::interpreter::Interpreter;
 
 /// The largest number of orphans in one log line.
 const MAX_LOGGED: usize = 50;
+/// How often, and after which pause, the guard of an orphan is tried. A cluster that has just returned may not serve all kinds yet.
+const GUARD_ATTEMPTS: (usize, Duration) = (60, Duration::from_secs(10));
 
 /// The orphans that were last passed to the interpreter.
 #[derive(Debug, Default)]
@@ -21,6 +25,7 @@ pub(super) struct Orphans {
     tenants: Vec<TenantId>,
     namespaces: Vec<String>,
     are_known: bool,
+    guarding: JoinSet<()>,
 }
 
 impl Orphans {
@@ -30,6 +35,8 @@ impl Orphans {
             self.namespaces = orphans.iter().flat_map(|id| interpreter.namespaces_of(*id)).collect();
             log(&self.namespaces);
             interpreter.set_orphans(orphans);
+            while self.guarding.try_join_next().is_some() {}
+            self.guarding.spawn(guard(interpreter.clone(), orphans.iter().copied().filter(|id| !self.tenants.contains(id)).collect()));
             self.tenants = orphans.to_vec();
         }
         interpreter.set_detached_volumes(detached_volumes);
@@ -49,6 +56,22 @@ impl Orphans {
     /// Whether a round has already determined which tenants are orphans. Until then, the capacity that is left for tenants is unknown.
     pub(super) fn are_known(&self) -> bool {
         self.are_known
+    }
+}
+
+async fn guard(interpreter: impl Interpreter, mut open: Vec<TenantId>) {
+    let (attempts, pause) = GUARD_ATTEMPTS;
+    for _ in 0..attempts {
+        for id in std::mem::take(&mut open) {
+            if let Err(error) = interpreter.guard_orphan(id).await {
+                warn!(%id, %error, "an orphan cannot be checked for resources with finalizers");
+                open.push(id);
+            }
+        }
+        if open.is_empty() {
+            return;
+        }
+        tokio::time::sleep(pause).await;
     }
 }
 

@@ -215,6 +215,14 @@ impl Interpreter for KubeInterpreter {
         Ok(unnamed.filter_map(|(id, names)| names.first().map(|name| (*id, observe::unnamed(&cluster, *id, name)))).collect())
     }
 
+    async fn guard_orphan(&self, id: TenantId) -> Result<(), Failed> {
+        let namespaces = self.writer.store.read().by_tenant.get(&id).cloned();
+        for namespace in namespaces.unwrap_or_default() {
+            actions::guard_orphan(&self.writer, &namespace).await?;
+        }
+        Ok(())
+    }
+
     fn observe_orphan(&self, id: TenantId) -> Option<TenantSeen> {
         let cluster = self.writer.store.read();
         Some(observe::unnamed(&cluster, id, cluster.by_tenant.get(&id)?.first()?))

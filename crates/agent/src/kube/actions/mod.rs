@@ -48,6 +48,7 @@ mod hand_over;
 use roadstead_core::reconcile::{Action, NamespaceSeen, Part, may_bind_disks};
 
 pub(crate) use self::first_mount::end_waits_for_holders;
+pub(crate) use self::outside::guard_orphan;
 pub use self::pull_secret::PULL_SECRET_TYPE;
 pub(crate) use self::stop::is_stop_over;
 pub(crate) use self::stop_timers::StopTimers;

@@ -16,12 +16,14 @@ use serde_json::json;
 use tokio::time::{Instant, timeout_at};
 
 use super::work::TenantWork;
+use super::writer::Writer;
 use crate::interpreter::Failed;
 use crate::kube::copies::MOVE_MANAGER;
 use crate::kube::object::LiveObject;
 use crate::kube::object::finalizers::{has_unknown_finalizer, is_declared_harmless};
+use crate::kube::object::labels::OUTSIDE_ANNOTATION;
 use crate::kube::observe::ownership::may_delete_outside;
-use crate::kube::record::api_group;
+use crate::kube::record::{api_group, core_object};
 use crate::kube::requests::{call, in_time};
 use crate::kube::{custom_kinds, errors};
 
@@ -134,12 +136,43 @@ impl TenantWork<'_> {
         Ok(undeclared(&objects).into_iter().filter(|id| !operated.iter().any(|own| is_same_kind(own, id) && own.name == id.name)).collect())
     }
 
+    async fn custom_resources(&self, lenient_until: Option<Instant>) -> Result<Vec<(ObjectId, ObjectMeta)>, Failed> {
+        let is_required = |kind: &ApiResource| self.is_kind_of_class(kind);
+        Listing { writer: self.writer, namespace: &self.namespace, is_required: &is_required }.custom_resources(lenient_until).await
+    }
+
+    fn is_kind_of_class(&self, kind: &ApiResource) -> bool {
+        let rendered = self.rendered().into_iter().flat_map(|rendered| rendered.part(Part::Workloads)).map(|it| it.id.clone());
+        let recorded = self.read_namespace(|_, ns| Some(ns.recorded()?.objects.iter().map(|it| it.id()).collect::<Vec<_>>()));
+        rendered.chain(recorded.unwrap_or_default()).any(|id| id.kind == kind.kind && api_group(&id.api_version) == kind.group)
+    }
+}
+
+/// Guards a namespace that was stopped before it became an orphan. Resources and finalizers may have been added since that stop.
+pub(crate) async fn guard_orphan(writer: &Writer, namespace: &str) -> Result<(), Failed> {
+    let operated =
+        writer.store.read().namespaces.get(namespace).filter(|ns| ns.is_locked()).and_then(|ns| Some(ns.recorded()?.operated.clone()));
+    let Some(operated) = operated else { return Ok(()) };
+    let objects = Listing { writer, namespace, is_required: &|_| false }.custom_resources(None).await?;
+    let Some(found) = undeclared(&objects).iter().map(ObjectId::to_string).find(|id| !operated.contains(id)) else { return Ok(()) };
+    let guard = json!({"metadata": {"annotations": {OUTSIDE_ANNOTATION: found}}});
+    writer.merge(&core_object("Namespace", namespace), "", guard, MOVE_MANAGER).await
+}
+
+struct Listing<'a> {
+    writer: &'a Writer,
+    namespace: &'a str,
+    /// Whether a kind must never be left out.
+    is_required: &'a (dyn Fn(&ApiResource) -> bool + Sync),
+}
+
+impl Listing<'_> {
     /// With `lenient_until`, leaves out the kinds of others that cannot be listed by then.
     async fn custom_resources(&self, lenient_until: Option<Instant>) -> Result<Vec<(ObjectId, ObjectMeta)>, Failed> {
         let mut kinds = call("the cluster's kinds", custom_kinds(&self.writer.client)).await?;
         kinds.retain(|kind| may_reach_outside(&kind.api_version, &kind.kind));
         let lists = kinds.into_iter().map(|kind| async move {
-            let listed = match lenient_until.filter(|_| !self.is_kind_of_class(&kind)) {
+            let listed = match lenient_until.filter(|_| !(self.is_required)(&kind)) {
                 Some(limit) => Ok(timeout_at(limit, self.list_kind(&kind)).await.ok().and_then(Result::ok).unwrap_or_default()),
                 None => self.list_kind(&kind).await,
             };
@@ -155,20 +188,14 @@ impl TenantWork<'_> {
         Ok(objects)
     }
 
-    fn is_kind_of_class(&self, kind: &ApiResource) -> bool {
-        let rendered = self.rendered().into_iter().flat_map(|rendered| rendered.part(Part::Workloads)).map(|it| it.id.clone());
-        let recorded = self.read_namespace(|_, ns| Some(ns.recorded()?.objects.iter().map(|it| it.id()).collect::<Vec<_>>()));
-        rendered.chain(recorded.unwrap_or_default()).any(|id| id.kind == kind.kind && api_group(&id.api_version) == kind.group)
-    }
-
     async fn list_kind(&self, kind: &ApiResource) -> Result<Vec<ObjectMeta>, Failed> {
-        let api = Api::<DynamicObject>::namespaced_with(self.writer.client.clone(), &self.namespace, kind);
+        let api = Api::<DynamicObject>::namespaced_with(self.writer.client.clone(), self.namespace, kind);
         let what = format!("the tenant's {}", kind.plural);
         match in_time(&what, api.list_metadata(&ListParams::default())).await? {
             Ok(listed) => Ok(listed.items.into_iter().map(|one| one.metadata).collect()),
             Err(kube::Error::Api(status)) if status.code == 404 => Ok(Vec::new()),
             // The kind was installed after the last `join`. The differences of each copy name such kinds.
-            Err(kube::Error::Api(status)) if status.code == 403 && !self.is_kind_of_class(kind) => Ok(Vec::new()),
+            Err(kube::Error::Api(status)) if status.code == 403 && !(self.is_required)(kind) => Ok(Vec::new()),
             Err(error) => Err(errors::api_error(error, &what)),
         }
     }
