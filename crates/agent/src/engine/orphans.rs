@@ -115,8 +115,8 @@ mod tests {
     use super::*;
     use crate::engine::tests::cluster::{TENANT, TestCluster};
 
-    #[test]
-    fn the_interpreter_receives_orphans_when_they_change_and_detached_volumes_each_time() {
+    #[tokio::test]
+    async fn the_interpreter_receives_orphans_when_they_change_and_detached_volumes_each_time() {
         let (cluster, mut orphans) = (TestCluster::new(0, true), Orphans::default());
         assert!(!orphans.are_known());
         for named in [&[][..], &[TENANT], &[TENANT], &[]] {
