@@ -17,6 +17,10 @@ const PROCESS_TESTS: &str = "2";
 /// Number of suites with Kubernetes that run at the same time, each with [`PROCESS_TESTS`] tests. These tests often wait, but each
 /// further control plane uses processor time even while it is idle.
 const KUBERNETES_SUITES: usize = 3;
+/// The suite with moves between local clusters, and how many of its tests run at the same time. They mostly wait, and no Kubernetes runs
+/// beside them.
+const MOVING: &str = "moving";
+const MOVING_TESTS: &str = "4";
 /// The test binary of `tests/`. Each of its modules is a suite.
 const PRODUCT: &str = "product";
 /// The simulator's suite, which only computes.
@@ -56,7 +60,7 @@ enum Lane {
     /// Builds the programs and tests that all lanes run, then runs the unit tests and the steps that only compute. These steps use only
     /// processor time that the other lanes leave.
     Computes,
-    /// Builds the programs of Kubernetes, then runs the tests that need them.
+    /// Builds the programs of Kubernetes, then runs the tests that need them, and then [`MOVING`].
     Kubernetes,
     /// Runs short checks, then tests with processes.
     Processes,
@@ -65,7 +69,7 @@ enum Lane {
 const LANES: [Lane; 3] = [Lane::Computes, Lane::Kubernetes, Lane::Processes];
 
 #[rustfmt::skip]
-const CHECKS: [Check; 26] = [
+const CHECKS: [Check; 27] = [
     Check { name: "rustfmt", what: "formatting", slow: false, lane: Lane::Processes, body: rustfmt },
     Check { name: "purity", what: "allowed dependencies between crates; no I/O, clock or randomness in pure crates", slow: false, lane: Lane::Processes, body: |step, _| purity::check(step) },
     Check { name: "api-docs", what: "docs/reference/api.md matches the protos", slow: false, lane: Lane::Processes, body: |step, _| reference::check(step) },
@@ -81,6 +85,7 @@ const CHECKS: [Check; 26] = [
     Check { name: "simulations", what: "some hundred seeds of the simulator, and its planted faults; `cargo xtask simulate` runs thousands", slow: true, lane: Lane::Computes, body: simulations },
     Check { name: "tools", what: "the programs of Kubernetes, built once from their sources", slow: true, lane: Lane::Kubernetes, body: kubernetes_tools },
     Check { name: "kubernetes", what: "tests with real Kubernetes", slow: true, lane: Lane::Kubernetes, body: kubernetes },
+    Check { name: MOVING, what: "moves, backups and sleep in local clusters", slow: true, lane: Lane::Kubernetes, body: moving },
     Check { name: CERTIFICATES, what: "certificates from cert-manager and an ACME server; runs only if it is named", slow: true, lane: Lane::Kubernetes, body: certificates },
     Check { name: PLATFORMS, what: "the providers' classes, external-dns, Traefik, IPv6, traits of OpenShift, and the faults that `check` finds; runs only if it is named", slow: true, lane: Lane::Kubernetes, body: platforms },
     Check { name: ADOPTION, what: "namespaces of Helm and kubectl are adopted, moved, updated and released; a chart with CloudNativePG is imported and moved; runs only if it is named", slow: true, lane: Lane::Kubernetes, body: adoption },
@@ -232,13 +237,23 @@ fn integration(step: &Step, built: &Built) -> Result<Outcome> {
         CONTROL_PLANE_TESTS.contains(&name)
             || NODE_TESTS.contains(&name)
             || PLATFORM_TESTS.contains(&name)
-            || [ADOPTION, BACKUPS, SLEEP, SIMULATIONS].contains(&name)
+            || [ADOPTION, BACKUPS, SLEEP, SIMULATIONS, MOVING].contains(&name)
     };
     let others = all.iter().filter(|binary| binary.kind == Kind::Integration && !has_own_step(&binary.name)).cloned().collect();
     if let Err(why) = tools::restic(step)? {
         step.part_missing(format!("tests of backups: {why}"));
     }
     rust_tests::run(step, others, 1, with_processes)
+}
+
+fn moving(step: &Step, built: &Built) -> Result<Outcome> {
+    if let Err(why) = tools::restic(step)? {
+        step.part_missing(format!("tests of backups: {why}"));
+    }
+    rust_tests::run(step, built.named(step, &[MOVING])?, 1, |test| {
+        with_processes(test);
+        test.env("RUST_TEST_THREADS", MOVING_TESTS);
+    })
 }
 
 fn kubernetes_tools(step: &Step, _: &Built) -> Result<Outcome> {

@@ -1,5 +1,7 @@
 //! Installs programs from conda-forge if micromamba is installed, and otherwise builds them from their Go modules.
 
+use std::sync::{Mutex, PoisonError};
+
 use anyhow::{Context, Result};
 
 use super::{Tool, debian, folder, go_command};
@@ -16,6 +18,8 @@ pub(crate) fn helm(step: &Step) -> Result<Tool> {
 
 /// restic, with which agents back tenants up.
 pub(crate) fn restic(step: &Step) -> Result<Tool> {
+    static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
+    let _guard = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
     install(step, "restic", RESTIC, "restic", Some(RESTIC_MODULE))
 }
 
