@@ -69,48 +69,66 @@ const REFUSED: [(&str, &str); 18] = [
 /// Other real kinds whose names resemble an allowed or refused kind.
 const LOOK_ALIKES: [&str; 3] = ["Node", "Route", "TCPRoute"];
 
-/// Why a class may not contain network policies of network plugins: a plugin may evaluate its own policies before or in addition to the
-/// NetworkPolicies of Kubernetes.
-const POLICIES: &str = "it could allow traffic that is denied to every tenant: declare allowed destinations under spec.network.egress";
-/// Why a class may not contain routes.
-const ROUTES: &str = "declare the exposed service under spec.network.expose; hostnames belong to tenants";
-/// Why a class may not contain resources whose controllers deploy other objects.
-const DEPLOYERS: &str = "its controller creates objects outside of the tenant's namespace, with rights that no tenant has: add those objects to the manifests instead";
+/// What a custom resource does outside of its namespace.
+#[derive(Clone, Copy)]
+enum Effect {
+    /// A network plugin may evaluate its own policies before or in addition to the NetworkPolicies of Kubernetes.
+    Policies,
+    Routes,
+    /// Its controller deploys other objects.
+    Deploys,
+}
+
+impl Effect {
+    /// Why a class may not contain such a resource.
+    fn refusal(self) -> &'static str {
+        match self {
+            Self::Policies => {
+                "it could allow traffic that is denied to every tenant: declare allowed destinations under spec.network.egress"
+            }
+            Self::Routes => "declare the exposed service under spec.network.expose; hostnames belong to tenants",
+            Self::Deploys => {
+                "its controller creates objects outside of the tenant's namespace, with rights that no tenant has: add those objects to the \
+                 manifests instead"
+            }
+        }
+    }
+}
 
 /// Custom resources with effects outside of a tenant's namespace: end of the API group's name, kinds (an empty list means all), and the
-/// reason.
-const BEYOND: [(&str, &[&str], &str); 31] = [
-    ("projectcalico.org", &[], POLICIES),
-    ("cilium.io", &[], POLICIES),
-    ("antrea.io", &[], POLICIES),
-    ("k8s.ovn.org", &[], POLICIES),
-    ("vpcresources.k8s.aws", &[], POLICIES),
-    ("k8s.cni.cncf.io", &[], POLICIES),
-    ("traefik.io", &[], ROUTES),
-    ("traefik.containo.us", &[], ROUTES),
-    ("networking.istio.io", &[], ROUTES),
-    ("route.openshift.io", &[], ROUTES),
-    ("projectcontour.io", &[], ROUTES),
-    ("gateway.envoyproxy.io", &[], ROUTES),
-    ("gateway.networking.x-k8s.io", &[], ROUTES),
-    ("getambassador.io", &[], ROUTES),
-    ("konghq.com", &[], ROUTES),
-    ("nginx.org", &[], ROUTES),
-    ("haproxy.org", &[], ROUTES),
-    ("apisix.apache.org", &[], ROUTES),
-    ("networking.gke.io", &[], ROUTES),
-    ("elbv2.k8s.aws", &[], ROUTES),
-    ("serving.knative.dev", &[], ROUTES),
-    ("helm.cattle.io", &[], DEPLOYERS),
-    ("fleet.cattle.io", &[], DEPLOYERS),
-    ("toolkit.fluxcd.io", &[], DEPLOYERS),
-    ("argoproj.io", &["Application", "ApplicationSet", "AppProject"], DEPLOYERS),
-    ("operators.coreos.com", &[], DEPLOYERS),
-    ("open-cluster-management.io", &[], DEPLOYERS),
-    ("kappctrl.k14s.io", &[], DEPLOYERS),
-    ("packaging.carvel.dev", &[], DEPLOYERS),
-    ("crossplane.io", &["Object", "ObservedObjectCollection", "Release"], DEPLOYERS),
-    ("hnc.x-k8s.io", &[], DEPLOYERS),
+/// effect.
+const BEYOND: [(&str, &[&str], Effect); 31] = [
+    ("projectcalico.org", &[], Effect::Policies),
+    ("cilium.io", &[], Effect::Policies),
+    ("antrea.io", &[], Effect::Policies),
+    ("k8s.ovn.org", &[], Effect::Policies),
+    ("vpcresources.k8s.aws", &[], Effect::Policies),
+    ("k8s.cni.cncf.io", &[], Effect::Policies),
+    ("traefik.io", &[], Effect::Routes),
+    ("traefik.containo.us", &[], Effect::Routes),
+    ("networking.istio.io", &[], Effect::Routes),
+    ("route.openshift.io", &[], Effect::Routes),
+    ("projectcontour.io", &[], Effect::Routes),
+    ("gateway.envoyproxy.io", &[], Effect::Routes),
+    ("gateway.networking.x-k8s.io", &[], Effect::Routes),
+    ("getambassador.io", &[], Effect::Routes),
+    ("konghq.com", &[], Effect::Routes),
+    ("nginx.org", &[], Effect::Routes),
+    ("haproxy.org", &[], Effect::Routes),
+    ("apisix.apache.org", &[], Effect::Routes),
+    ("networking.gke.io", &[], Effect::Routes),
+    ("elbv2.k8s.aws", &[], Effect::Routes),
+    ("serving.knative.dev", &[], Effect::Routes),
+    ("helm.cattle.io", &[], Effect::Deploys),
+    ("fleet.cattle.io", &[], Effect::Deploys),
+    ("toolkit.fluxcd.io", &[], Effect::Deploys),
+    ("argoproj.io", &["Application", "ApplicationSet", "AppProject"], Effect::Deploys),
+    ("operators.coreos.com", &[], Effect::Deploys),
+    ("open-cluster-management.io", &[], Effect::Deploys),
+    ("kappctrl.k14s.io", &[], Effect::Deploys),
+    ("packaging.carvel.dev", &[], Effect::Deploys),
+    ("crossplane.io", &["Object", "ObservedObjectCollection", "Release"], Effect::Deploys),
+    ("hnc.x-k8s.io", &[], Effect::Deploys),
 ];
 
 /// Whether an API group does not belong to Kubernetes. Groups of Kubernetes have no dot, or end with `.k8s.io`.
@@ -154,23 +172,23 @@ pub(crate) fn beyond(api_version: &str, kind: &str) -> Option<&'static str> {
         return Some(why);
     }
     if kind.ends_with("NetworkPolicy") {
-        return Some(POLICIES);
+        return Some(Effect::Policies.refusal());
     }
     let found = BEYOND.iter().find(|(end, kinds, _)| is_of(group, end) && (kinds.is_empty() || kinds.contains(&kind)));
-    found.map(|(_, _, why)| *why)
+    found.map(|(_, _, effect)| effect.refusal())
 }
 
 /// Whether a custom resource belongs to a network plugin or to an entry. Their controllers also create such resources in tenants' namespaces.
 pub(crate) fn configures_network(api_version: &str, kind: &str) -> bool {
     let is_in = |end: &str, kinds: &[&str]| is_of(group_of(api_version), end) && (kinds.is_empty() || kinds.contains(&kind));
-    BEYOND.iter().any(|(end, kinds, why)| is_in(end, kinds) && [POLICIES, ROUTES].contains(why))
+    BEYOND.iter().any(|(end, kinds, effect)| is_in(end, kinds) && matches!(effect, Effect::Policies | Effect::Routes))
 }
 
 /// Whether [`crate::check()`] refuses a custom resource, given its API group and plural name. Recognises only regular plurals.
 #[must_use]
 pub fn reaches_beyond_namespace(group: &str, plural: &str) -> bool {
     let is_one = |kind: &&str| is_plural_of(plural, kind);
-    let is_in = |(end, kinds, _): &(&str, &[&str], &str)| is_of(group, end) && (kinds.is_empty() || kinds.iter().any(is_one));
+    let is_in = |(end, kinds, _): &(&str, &[&str], Effect)| is_of(group, end) && (kinds.is_empty() || kinds.iter().any(is_one));
     is_custom(group) && (plural.ends_with("networkpolicies") || REFUSED.iter().any(|(kind, _)| is_one(kind)) || BEYOND.iter().any(is_in))
 }
 

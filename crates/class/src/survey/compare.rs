@@ -8,7 +8,7 @@ use super::found::{Found, Topic, id_of};
 use super::{owners, settings};
 use crate::cede::cede;
 use crate::fields::{list, text};
-use crate::rendered::{Rendered, SecretSource};
+use crate::rendered::{ObjectId, Rendered, SecretSource};
 use crate::units::bytes;
 
 /// Everything against a take-over that a dry run of the API server would not show. Above all, a dry run keeps the objects and fields
@@ -28,9 +28,9 @@ pub fn mismatches(found: &Found, rendered: &Rendered) -> Vec<String> {
             None => all.push(format!("{id} is not in the class")),
         }
     }
-    let is_rendered = |text: &str| rendered.part(Part::Bounds).any(|it| text.starts_with(&format!("{} ", it.id)));
+    let is_rendered = |id: &ObjectId| rendered.part(Part::Bounds).any(|it| (&it.id.kind, &it.id.name) == (&id.kind, &id.name));
     all.extend(
-        remarks.into_iter().filter(|remark| remark.topic == Topic::Obstacle && !is_rendered(&remark.text)).map(|remark| remark.text),
+        remarks.into_iter().filter(|(id, remark)| remark.topic == Topic::Obstacle && !is_rendered(id)).map(|(_, remark)| remark.text),
     );
     let needed = rendered.manifests().skip(1).filter(|manifest| !is_own(&manifest.id.name));
     all.extend(needed.filter(|it| found.get(&it.id).is_none()).map(|it| format!("{} is in the class, but does not exist", it.id)));

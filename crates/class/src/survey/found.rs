@@ -105,7 +105,7 @@ impl Found {
     }
 
     /// The objects that a class can contain, in its form. Adds a remark for every other object that neither moves nor is created again.
-    pub(super) fn manifests(&self, remarks: &mut Vec<Remark>) -> Vec<Value> {
+    pub(super) fn manifests(&self, remarks: &mut Vec<(ObjectId, Remark)>) -> Vec<Value> {
         let mut kept = Vec::new();
         for object in self.objects.iter().filter(|it| it["metadata"]["ownerReferences"][0].is_null()) {
             let id = id_of(object);
@@ -117,13 +117,14 @@ impl Found {
                 id.kind == "ConfigMap" || body == json!({"apiVersion": "v1", "kind": id.kind, "metadata": {"name": id.name}});
             match refusal(&id, &body) {
                 _ if is_untouched && PROVIDED.contains(&(&id.kind, &id.name)) => {}
-                Some((topic, why)) => remarks.push(topic.remark(format!("{id} {why}"))),
+                Some((topic, why)) => remarks.push((id.clone(), topic.remark(format!("{id} {why}")))),
                 None => kept.push(body),
             }
         }
         let roles: Vec<Value> = kept.iter().filter(|it| it["kind"] == "Role").map(|role| role["metadata"]["name"].clone()).collect();
         for binding in kept.extract_if(.., |it| it["kind"] == "RoleBinding" && !roles.contains(&it["roleRef"]["name"])) {
-            remarks.push(Topic::Move.remark(format!("{} stays behind with its Role", id_of(&binding))));
+            let id = id_of(&binding);
+            remarks.push((id.clone(), Topic::Move.remark(format!("{id} stays behind with its Role"))));
         }
         kept
     }

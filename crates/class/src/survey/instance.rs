@@ -56,7 +56,9 @@ impl Instance {
         let order = |text: &str| {
             text.split(['-', '/']).collect::<Vec<_>>().join("--").replace(&format!("--{}", name.as_str().replace('-', "--")), TENANT_NAME)
         };
-        let mut manifests = found.manifests(&mut remarks);
+        let mut left_out = Vec::new();
+        let mut manifests = found.manifests(&mut left_out);
+        remarks.extend(left_out.into_iter().map(|(_, remark)| remark));
         manifests.sort_by_cached_key(|it| order(&id_of(it).to_string()));
         let mut volumes = settings::volumes(found, &manifests, site, &mut remarks);
         volumes.sort_by_cached_key(|it| order(&format!("/{}", it.claims[0].0)));
