@@ -6,6 +6,7 @@ use super::conflict::{Operation, check_free};
 use super::migration::{UpdateWait, changes_shape, mounts_lost_volume, update_wait};
 use super::{check_quota_with, find_class, short_volumes};
 use crate::ledger::{Ledger, Refusal};
+use crate::model::migration::Moving;
 use crate::model::spare::SPARE_OWNER;
 use crate::model::{
     Binding, Cluster, ClusterId, FeatureLevel, Kind, Name, Phase, Rejection, ShardId, Tenant, TenantSpec, in_use, invalid, not_found,
@@ -113,7 +114,11 @@ fn check_lost_share(state: &State, ledger: &Ledger, before: &Tenant, after: &Ten
 pub(crate) fn check_undelete(state: &State, ledger: &Ledger, tenant: &Tenant) -> Result<Option<Binding>, Rejection> {
     check_free(state, tenant, Operation::Undelete)?;
     match tenant.phase {
-        Phase::Pending { .. } | Phase::Bound { .. } | Phase::Moving(_) | Phase::Purging { .. } => Ok(None),
+        Phase::Pending { .. } | Phase::Bound { .. } | Phase::Purging { .. } => Ok(None),
+        Phase::Moving(moving) => {
+            let after = Tenant { phase: Phase::Moving(Moving { deletion: None, ..moving }), ..tenant.clone() };
+            check_lost_share(state, ledger, tenant, &after).map(|()| None)
+        }
         Phase::Releasing { binding, .. } => {
             check_lost_share(state, ledger, tenant, &Tenant { phase: Phase::Bound { binding, running: false }, ..tenant.clone() })?;
             Ok(Some(binding))

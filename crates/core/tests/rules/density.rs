@@ -185,6 +185,17 @@ fn a_tenant_leaves_sleep_or_hibernation_for_good_only_with_room() {
 }
 
 #[test]
+fn a_sleeper_that_was_deleted_during_its_move_returns_only_with_room() {
+    let mut fleet = dense_fleet(12);
+    assert!(update(&mut fleet, "t0", |spec| spec.sleep_after = Some(Millis(0))));
+    fleet.add_cluster(cluster("c1", 100), 400);
+    fleet.support_moves();
+    fleet.must(Ask::MoveTenant { name: name("t2"), to: Some(name("c1")), options: MoveOptions::default() });
+    fleet.release("t2");
+    assert!(matches!(fleet.refused(Ask::UndeleteTenant { name: name("t2") }), Rejection::Unplaceable { .. }));
+}
+
+#[test]
 fn greater_requests_of_a_sleeper_count_with_the_share() {
     let mut fleet = dense_fleet(12);
     fleet.must(Ask::PutClass { class: Box::new(class("large", 300)) });
