@@ -52,6 +52,7 @@ struct Fleet {
     pending: Vec<v1::Tenant>,
     in_trouble: Vec<v1::Tenant>,
     misplaced: Vec<v1::Tenant>,
+    blocked_spares: Vec<v1::Tenant>,
     migrations: Vec<v1::Migration>,
     drains: Vec<v1::Drain>,
     plans: Vec<v1::Plan>,
@@ -75,13 +76,14 @@ impl Fleet {
             client.plans(false),
         )?;
         let rollouts = rollout::read::read_all(client, false).await?;
-        // An older service lacks this call.
+        // An older service lacks stores and spares.
         let backups = send!(client, "list stores", backup, list_backup_stores, v1::ListBackupStoresRequest::default()).unwrap_or_default();
+        let blocked_spares = tenants("spare = true AND trouble = Blocked").await.unwrap_or_default();
         let mut drains = Vec::new();
         for cluster in clusters.iter().filter(|it| it.spec.as_ref().is_some_and(|spec| spec.draining)) {
             drains.push(super::moves::drains::read(client, &cluster.name, None).await?);
         }
-        Ok(Self { service, clusters, pending, in_trouble, misplaced, migrations, drains, plans, rollouts, backups })
+        Ok(Self { service, clusters, pending, in_trouble, misplaced, blocked_spares, migrations, drains, plans, rollouts, backups })
     }
 }
 
@@ -244,7 +246,8 @@ impl Health {
 
 /// The findings, the most urgent first. They depend on typed states, never on the text of a message.
 fn findings(fleet: &Fleet) -> Vec<Finding> {
-    let Fleet { service, clusters, pending, in_trouble, misplaced, migrations, drains, plans, rollouts, backups: _ } = fleet;
+    let Fleet { service, clusters, pending, in_trouble, misplaced, blocked_spares, migrations, drains, plans, rollouts, backups: _ } =
+        fleet;
     let mut found = Vec::new();
     // In `next`, NAME stands for the first object.
     let mut add = |reason, message: &str, next: &str, objects: Vec<String>| {
@@ -268,6 +271,7 @@ fn findings(fleet: &Fleet) -> Vec<Finding> {
     let orphans = clusters_where(|it| it.info.as_ref().is_some_and(|info| info.orphans > 0));
     add("ClusterHasOrphans", "clusters with tenants that the service does not know", "describe cluster NAME", orphans);
     add("TenantInTrouble", "tenants in trouble", "get tenants --in-trouble -o wide", names(in_trouble));
+    add("SpareBlocked", "spares that cannot start, or cannot be removed", "describe tenant NAME", names(blocked_spares));
     let held_up = migrations.iter().filter(|it| it.in_trouble).map(|it| it.tenant.clone());
     add("MigrationInTrouble", "migrations in trouble", "describe migration NAME", held_up.collect());
     let halted = rollouts.iter().filter(|it| matches!(it.state(), v1::rollout::State::Stopped | v1::rollout::State::Paused));
@@ -313,6 +317,13 @@ mod tests {
         let expected = "  clusters whose agents are silent: a, b, c and 2 more\n    next: roadstead describe cluster a\n";
         assert!(!health.healthy && health.text().ends_with(expected), "{}", health.text());
         assert!(Health::of(&Fleet::default()).healthy);
+    }
+
+    #[test]
+    fn a_blocked_spare_is_a_finding() {
+        let blocked_spares = vec![v1::Tenant { name: "spare-1".to_owned(), ..Default::default() }];
+        let text = Health::of(&Fleet { blocked_spares, ..Fleet::default() }).text();
+        assert!(text.ends_with("cannot be removed: spare-1\n    next: roadstead describe tenant spare-1\n"), "{text}");
     }
 
     #[test]
