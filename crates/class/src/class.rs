@@ -14,6 +14,7 @@ use crate::finding::{Finding, Findings};
 use crate::given_secret::GivenSecret;
 use crate::kinds::{replaced_part, scales};
 use crate::manifests::{self, Object, OnChange};
+use crate::outside::is_declared_harmless;
 use crate::rendered::{SecretSource, StopStep, has_probes};
 use crate::schema::Schema;
 use crate::template::Template;
@@ -182,18 +183,24 @@ impl Class {
     /// The resources that may stand for the same outside thing in a clone as in its original, as in `DBInstance/db`. Their `spec` contains
     /// nothing that differs between these tenants.
     pub fn shared_with_clones(&self) -> impl Iterator<Item = String> {
-        let differs = |text: &str| {
-            let mut expressions = text.split("{{").skip(1).filter_map(|rest| rest.split("}}").next());
-            expressions.any(|it| ["tenant.uid", "tenant.name", "namespace"].iter().any(|own| it.contains(own)))
-        };
-        self.outside_resources().filter(move |it| !differs(&it.body["spec"].to_string())).map(manifests::named)
+        self.outside_resources().filter(|it| !spec_uses(it, &["tenant.uid", "tenant.name", "namespace"])).map(manifests::named)
+    }
+
+    /// The resources that may stand for another outside thing after a return from a store, because the tenant gets another namespace.
+    pub fn named_by_namespace(&self) -> impl Iterator<Item = String> {
+        self.outside_resources().filter(|it| spec_uses(it, &["namespace"])).map(manifests::named)
     }
 
     /// A resource that keeps a tenant from moving if its controller adds a finalizer.
     #[must_use]
     pub fn undeclared_resource(&self) -> Option<String> {
-        let (annotation, harmless) = crate::outside::HARMLESS_DELETION;
-        self.outside_resources().find(|it| it.body["metadata"]["annotations"][annotation] != harmless).map(manifests::named)
+        self.outside_resources().find(|it| !is_declared_harmless(&it.body)).map(manifests::named)
+    }
+
+    /// An [undeclared resource](Self::undeclared_resource) that may stand for something which the `present` version protects.
+    #[must_use]
+    pub fn unprotected_after(&self, present: &Self) -> Option<String> {
+        self.undeclared_resource().filter(|_| present.outside_resources().any(|it| is_declared_harmless(&it.body)))
     }
 
     fn outside_resources(&self) -> impl Iterator<Item = &Object> {
@@ -257,6 +264,13 @@ impl Class {
             || !self.template.personal_commands.is_empty()
             || self.template.stop_steps.iter().any(|step| matches!(step, StopStep::Exec(_)))
     }
+}
+
+/// Whether an expression in the `spec` of an object contains one of these variables.
+fn spec_uses(object: &Object, variables: &[&str]) -> bool {
+    let text = object.body["spec"].to_string();
+    let mut expressions = text.split("{{").skip(1).filter_map(|rest| rest.split("}}").next());
+    expressions.any(|expression| variables.iter().any(|variable| expression.contains(variable)))
 }
 
 /// The digest of a class's content without its creation time, as 32 hexadecimal digits.

@@ -94,7 +94,7 @@ pub use names::{
     first_name, may_be_namespace_of, namespace_for, namespace_of,
 };
 pub use nearest::closest_name;
-pub use outside::{HARMLESS_DELETION, SCALER_PAUSE, is_known_scaler, may_reach_outside};
+pub use outside::{HARMLESS_DELETION, SCALER_PAUSE, is_declared_harmless, is_known_scaler, may_reach_outside};
 pub use pod_requests::{pod_size, total_requests};
 pub use quantity::{QuantityError, WrittenQuantity, suffix_factor};
 pub use references::{PROVIDED, reads, reads_at_start, reads_if_present, required_secrets};

@@ -3,6 +3,8 @@
 //! No list of API groups can name the first sort, because users of Crossplane choose their own groups. So every custom resource may be of
 //! that sort, unless its kind is known to be harmless, or the resource says so.
 
+use serde_json::Value;
+
 use crate::finding::Findings;
 use crate::kinds::{configures_network, group_of, is_custom_resource};
 use crate::rendered::{ObjectId, Rendered};
@@ -32,6 +34,12 @@ pub fn may_reach_outside(api_version: &str, kind: &str) -> bool {
     is_custom_resource(api_version) && !LOCAL.iter().any(is_local) && !configures_network(api_version, kind)
 }
 
+/// Whether a manifest has the annotation [`HARMLESS_DELETION`].
+#[must_use]
+pub fn is_declared_harmless(body: &Value) -> bool {
+    body["metadata"]["annotations"][HARMLESS_DELETION.0] == HARMLESS_DELETION.1
+}
+
 /// Whether a stop pauses this resource with [`SCALER_PAUSE`].
 #[must_use]
 pub fn is_known_scaler(id: &ObjectId) -> bool {
@@ -51,7 +59,7 @@ pub(crate) fn warnings(rendered: &Rendered, findings: &mut Findings) {
                 format!("nothing pauses {id}, which would scale a stopped tenant up again and again: add a `patch` step"),
             );
         }
-        if may_reach_outside(&id.api_version, &id.kind) && body["metadata"]["annotations"][annotation] != harmless {
+        if may_reach_outside(&id.api_version, &id.kind) && !is_declared_harmless(body) {
             let problem = format!(
                 "{id}: a move deletes its old copy, and a finalizer could then delete what it stands for, such as a cloud's database. With a \
                  finalizer, tenants cannot move, and keep the resource if a version renames or drops it: make its controller keep that \

@@ -10,7 +10,9 @@ use roadstead_agent::interpreter::{DesiredTenant, Interpreter};
 use roadstead_agent::kube::copies::MoveSettings;
 use roadstead_agent::kube::copies::manifests::MOVER_NAMESPACE;
 use roadstead_agent::kube::{MOVES_LABEL, OUTSIDE_ANNOTATION, STOPPED_LABEL};
-use roadstead_class::{FORWARDER_LABEL, GATE_LABEL, HARMLESS_DELETION, Manifest, SCALER_PAUSE, SOLVER_LABEL, StopPatch, StopStep};
+use roadstead_class::{
+    FORWARDER_LABEL, GATE_LABEL, HARMLESS_DELETION, Manifest, ObjectId, SCALER_PAUSE, SOLVER_LABEL, StopPatch, StopStep,
+};
 use roadstead_controllers::join::stopped::{self, BY_HAND_LABEL};
 use roadstead_core::model::Role;
 use roadstead_core::model::migration::{Side, Stage};
@@ -24,9 +26,9 @@ use crate::interpreter::move_obstacles::on_side;
 use crate::interpreter::world::{AgentOptions, World, deployment, manifest, tenant};
 
 /// API group and kind.
-type Custom = (&'static str, &'static str);
-const DATABASE: Custom = ("rds.services.k8s.aws", "DBInstance");
-const SCALER: Custom = ("keda.sh", "ScaledObject");
+type Custom<'a> = (&'a str, &'a str);
+const DATABASE: Custom<'_> = ("rds.services.k8s.aws", "DBInstance");
+const SCALER: Custom<'_> = ("keda.sh", "ScaledObject");
 
 /// A cluster that serves both custom kinds.
 async fn cluster(controllers: bool) -> Result<World> {
@@ -54,11 +56,11 @@ async fn install_policies(world: &World) -> Result<()> {
     Ok(())
 }
 
-fn resources(world: &World, namespace: &str, (group, kind): Custom) -> Api<DynamicObject> {
+fn resources(world: &World, namespace: &str, (group, kind): Custom<'_>) -> Api<DynamicObject> {
     Api::namespaced_with(world.client(), namespace, &ApiResource::from_gvk(&GroupVersionKind::gvk(group, "v1", kind)))
 }
 
-fn resource(namespace: &str, id: u64, (group, kind): Custom) -> Manifest {
+fn resource(namespace: &str, id: u64, (group, kind): Custom<'_>) -> Manifest {
     manifest(namespace, id, &format!("{group}/v1"), kind, "main", json!({"spec": {"size": 1}}))
 }
 
@@ -154,7 +156,10 @@ async fn only_a_purge_deletes_a_resource_with_an_unknown_finalizer() -> Result<(
     world.step_until("the old copy is deleted", &left, || is_deleted(&world, "moved")).await?;
 
     a_dropped_resource_stays_until_it_is_declared_harmless(&world).await?;
-    a_dropped_resource_stays_for_the_finalizer_of_an_object_that_it_owns(&world).await?;
+    a_dropped_object_stays_for_the_finalizer_of_a_resource_that_it_owns(&world, resource("owning", 5, DATABASE), 5).await?;
+    let settings = manifest("built-in", 8, "v1", "ConfigMap", "main", json!({"data": {"a": "b"}}));
+    a_dropped_object_stays_for_the_finalizer_of_a_resource_that_it_owns(&world, settings, 8).await?;
+    a_purge_waits_for_a_resource_that_a_protecting_version_has_renamed(&world).await?;
     an_update_revokes_an_annotation_that_was_added_by_hand(&world).await?;
     an_orphan_is_guarded_for_a_resource_that_its_class_lacks(&world).await?;
 
@@ -228,20 +233,37 @@ async fn an_orphan_is_guarded_for_a_resource_that_its_class_lacks(world: &World)
     .await
 }
 
-async fn a_dropped_resource_stays_for_the_finalizer_of_an_object_that_it_owns(world: &World) -> Result<()> {
-    let mut job = with_workloads(world, 5, "owning", vec![resource("owning", 5, DATABASE), resource("owning", 5, SCALER)]);
+async fn a_dropped_object_stays_for_the_finalizer_of_a_resource_that_it_owns(world: &World, owner: Manifest, id: u64) -> Result<()> {
+    let namespace = owner.body["metadata"]["namespace"].as_str().context("no namespace")?;
+    let mut job = with_workloads(world, id, namespace, vec![owner.clone(), resource(namespace, id, SCALER)]);
     world.until_condition(&job, &Condition::Running).await?;
-    let (databases, version) = (resources(world, "owning", DATABASE), "rds.services.k8s.aws/v1");
-    let owner = json!({"apiVersion": version, "kind": "DBInstance", "name": "main", "uid": databases.get("main").await?.uid()});
-    let metadata = json!({"name": "child", "finalizers": ["example.com/finalizer"], "ownerReferences": [owner]});
-    databases
-        .create(&PostParams::default(), &from_value(json!({"apiVersion": version, "kind": "DBInstance", "metadata": metadata}))?)
-        .await?;
-    world.change(&mut job, |rendered| rendered.parts.extend([(Part::Workloads, vec![resource("owning", 5, SCALER)])]));
+    let ObjectId { api_version, kind, .. } = &owner.id;
+    let owners = resources(world, namespace, (api_version.split_once('/').map_or("", |(group, _)| group), kind));
+    let reference = json!({"apiVersion": api_version, "kind": kind, "name": "main", "uid": owners.get("main").await?.uid()});
+    let metadata = json!({"name": "child", "finalizers": ["example.com/finalizer"], "ownerReferences": [reference]});
+    let child = json!({"apiVersion": "rds.services.k8s.aws/v1", "kind": "DBInstance", "metadata": metadata});
+    resources(world, namespace, DATABASE).create(&PostParams::default(), &from_value(child)?).await?;
+    world.change(&mut job, |rendered| rendered.parts.extend([(Part::Workloads, vec![resource(namespace, id, SCALER)])]));
     world.until_condition(&job, &Condition::Running).await?;
-    assert!(world.kube.observe(&job)?.warning.is_some_and(|it| it.starts_with("DBInstance/main is kept")));
+    assert!(world.kube.observe(&job)?.warning.is_some_and(|it| it.starts_with(&format!("{kind}/main is kept"))));
+    set_metadata(&owners, "main", json!({"annotations": {HARMLESS_DELETION.0: HARMLESS_DELETION.1}})).await?;
+    world.step_until("the object is pruned", &job, || async { Ok(owners.get_opt("main").await?.is_none()) }).await
+}
+
+async fn a_purge_waits_for_a_resource_that_a_protecting_version_has_renamed(world: &World) -> Result<()> {
+    let mut job = with_database(world, 9, "renamed").await?;
+    let mut renamed = manifest("renamed", 9, "rds.services.k8s.aws/v1", "DBInstance", "next", json!({"spec": {"size": 1}}));
+    renamed.body["metadata"]["annotations"][HARMLESS_DELETION.0] = json!(HARMLESS_DELETION.1);
+    world.change(&mut job, |rendered| rendered.parts.extend([(Part::Workloads, vec![renamed, resource("renamed", 9, SCALER)])]));
+    until("the old resource is kept", || async { world.kube.observe(&job)?.warning.context("no warning") }).await?;
+    world.until_condition(&job, &Condition::Running).await?;
+    job.intent.role = Role::Absent;
+    world.until_refused(&job, "DBInstance/main is kept, because it is from an earlier version").await?;
+    let databases = resources(world, "renamed", DATABASE);
     set_metadata(&databases, "main", json!({"annotations": {HARMLESS_DELETION.0: HARMLESS_DELETION.1}})).await?;
-    world.step_until("the resource is pruned", &job, || async { Ok(databases.get_opt("main").await?.is_none()) }).await
+    // The policy does not apply to a real agent, but the agent of this test is an administrator.
+    set_metadata(&namespaces(world), "renamed", json!({"annotations": {OUTSIDE_ANNOTATION: null}})).await?;
+    world.step_until("the tenant is purged", &job, || is_deleted(world, "renamed")).await
 }
 
 async fn a_dropped_resource_stays_until_it_is_declared_harmless(world: &World) -> Result<()> {

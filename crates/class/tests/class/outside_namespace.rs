@@ -77,13 +77,25 @@ fn resources_that_may_delete_something_outside_and_unknown_scalers_are_named() {
 }
 
 #[test]
-fn a_clone_may_share_a_resource_that_is_not_named_by_its_tenant() {
-    let shared = |identifier: &str| {
+fn a_clone_may_share_a_resource_and_a_returned_tenant_may_miss_it() {
+    let classes = ["namespace", "{{ tenant.owner }}", "db-{{ tenant.uid }}", "{{ namespace }}"].map(|identifier| {
         let manifest =
             format!("{{apiVersion: rds.example.com/v1, kind: DBInstance, metadata: {{name: db}}, spec: {{id: '{identifier}'}}}}");
-        class_of(roomy(), &manifest).unwrap().shared_with_clones().collect::<String>()
-    };
-    assert_eq!(["namespace", "{{ tenant.owner }}", "db-{{ tenant.uid }}"].map(shared), ["DBInstance/db", "DBInstance/db", ""]);
+        class_of(roomy(), &manifest).unwrap()
+    });
+    assert_eq!(classes.each_ref().map(|it| it.shared_with_clones().collect::<String>()), ["DBInstance/db", "DBInstance/db", "", ""]);
+    assert_eq!(classes.each_ref().map(|it| it.named_by_namespace().collect::<String>()), ["", "", "", "DBInstance/db"]);
+}
+
+#[test]
+fn a_version_without_the_annotation_loses_the_protection_of_the_present_one() {
+    let [bare, declared] = ["", "moves.roadstead.dev/deletion: harmless"].map(|annotation| {
+        let manifest =
+            format!("{{apiVersion: rds.example.com/v1, kind: DBInstance, metadata: {{name: db, annotations: {{{annotation}}}}}}}");
+        class_of(roomy(), &manifest).unwrap()
+    });
+    let lost = [(&bare, &declared), (&bare, &bare), (&declared, &bare)].map(|(earlier, present)| earlier.unprotected_after(present));
+    assert_eq!(lost, [Some("DBInstance/db".to_owned()), None, None]);
 }
 
 #[test]

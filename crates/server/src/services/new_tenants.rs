@@ -60,7 +60,10 @@ pub(super) fn prepare(state: &State, request: &v1::CloneTenantRequest, new: &mut
     let shared = parsed.iter().filter(|_| is_renamed).flat_map(Class::shared_with_clones).map(|id| {
         format!("{id} is not named by `tenant.uid`: if it stands for something outside, such as a database, it takes the original's over")
     });
-    all.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| text.to_owned()).chain(shared).collect()
+    let renamed = parsed.iter().filter(|_| !is_clone && new.spec.adoption.is_none()).flat_map(Class::named_by_namespace).map(|id| {
+        format!("{id} uses `namespace`, which changes: if that names something outside, such as a database, the tenant gets an empty one")
+    });
+    all.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| text.to_owned()).chain(shared).chain(renamed).collect()
 }
 
 /// Why a tenant must not change to the version in `spec`: it would get the outside resources of a tenant with the same `tenant.uid`.

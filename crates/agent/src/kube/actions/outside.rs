@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures::{StreamExt, stream};
 use kube::Api;
 use kube::api::{ApiResource, DynamicObject, ListParams, ObjectMeta};
-use roadstead_class::{HARMLESS_DELETION, Manifest, ObjectId, may_reach_outside};
+use roadstead_class::{HARMLESS_DELETION, Manifest, ObjectId, is_declared_harmless as declares_harmless, may_reach_outside};
 use roadstead_core::model::Role;
 use roadstead_core::reconcile::Part;
 use serde_json::json;
@@ -67,26 +67,38 @@ impl TenantWork<'_> {
     /// Fails if the deletion of the namespace might reach something outside that a living tenant uses.
     pub(super) async fn check_outside(&self) -> Result<(), Failed> {
         if !self.desired.intent.keeps_outside() && !self.is_spare_with_shared_resource() {
-            return self.check_settings_arrived();
+            return self.check_settings_arrived().await;
         }
         self.with_unknown_finalizers(None).await?.first().map_or(Ok(()), |id| Err(refusal(id, self.desired.intent.lives_on())))
     }
 
     /// Whether the tenant's version declares a resource harmless, but has not reached the resource, because the tenant is stopped.
     fn lacks_settings(&self, id: &ObjectId) -> bool {
-        let (annotation, harmless) = HARMLESS_DELETION;
-        let mut rendered = self.rendered().into_iter().flat_map(|rendered| rendered.part(Part::Workloads));
-        rendered.any(|it| it.id == *id && it.body["metadata"]["annotations"][annotation] == harmless)
+        self.workloads().any(|it| it.id == *id && declares_harmless(&it.body))
             && self.live(id).is_some_and(|live| live.has_unknown_finalizer)
     }
 
-    /// Fails if a purge might delete what the tenant's version tells a controller to keep.
-    fn check_settings_arrived(&self) -> Result<(), Failed> {
-        let Some((id, _)) = self.existing(Part::Workloads).into_iter().find(|(id, _)| self.lacks_settings(id)) else { return Ok(()) };
-        let (annotation, harmless) = HARMLESS_DELETION;
+    fn workloads(&self) -> impl Iterator<Item = &Manifest> {
+        self.rendered().into_iter().flat_map(|rendered| rendered.part(Part::Workloads))
+    }
+
+    /// Fails if a purge might delete what the tenant's version tells a controller to keep: a resource has not got that version's settings,
+    /// or a resource of an earlier version is left, which may stand for the same thing under another name.
+    async fn check_settings_arrived(&self) -> Result<(), Failed> {
+        if !self.workloads().any(|it| declares_harmless(&it.body)) {
+            return Ok(());
+        }
+        let (mut existing, (annotation, harmless)) = (self.existing(Part::Workloads), HARMLESS_DELETION);
+        let why = if let Some((id, _)) = existing.iter().find(|(id, _)| self.lacks_settings(id)) {
+            format!("{id} is kept, because the tenant has not started with its version, which may keep what the resource stands for")
+        } else {
+            existing.retain(|(id, _)| self.workloads().all(|it| it.id != *id));
+            self.find_owners_of_outside(&existing).await?;
+            let Some((id, _)) = existing.iter().find(|(id, live)| self.may_delete_outside(id, live)) else { return Ok(()) };
+            format!("{id} is kept, because it is from an earlier version, and may stand for what the tenant's version keeps")
+        };
         Err(Failed::Refused(format!(
-            "{id} is kept, because the tenant has not started with its version, which may keep what the resource stands for: give it that \
-             version's settings, and annotate it with {annotation}={harmless}; or delete the resource"
+            "{why}: give it that version's settings, and annotate it with {annotation}={harmless}; or delete the resource"
         )))
     }
 
@@ -98,18 +110,37 @@ impl TenantWork<'_> {
         self.check_outside().await
     }
 
-    /// Whether a resource must not be pruned, because Kubernetes would also delete an object with an unknown finalizer that it owns.
-    pub(super) async fn keep_owner_of_outside(&self, id: &ObjectId, live: &LiveObject) -> Result<bool, Failed> {
-        if live.is_declared_harmless || !may_reach_outside(&id.api_version, &id.kind) {
-            return Ok(false);
+    /// Fails if an object that is deleted only to be created again owns a resource with an unknown finalizer.
+    pub(super) async fn check_replaceable(&self, id: &ObjectId, live: &LiveObject) -> Result<(), Failed> {
+        if may_reach_outside(&id.api_version, &id.kind) {
+            return self.check_outside_of(id).await;
         }
-        let mut objects = self.custom_resources(None).await?;
-        let owned = with_owned(&objects, |it| it.uid.as_deref() == Some(&*live.uid));
-        objects.retain(|(_, it)| it.uid.as_ref().is_some_and(|uid| owned.contains(uid)));
-        if !undeclared(&objects).is_empty() {
-            self.writer.store.change_namespace(&self.namespace, |ns| ns.owners_of_outside.extend([live.uid.clone()]));
+        self.find_owners_of_outside(&[(id.clone(), live.clone())]).await?;
+        if self.may_delete_outside(id, live) { Err(refusal(id, true)) } else { Ok(()) }
+    }
+
+    pub(super) fn may_delete_outside(&self, id: &ObjectId, live: &LiveObject) -> bool {
+        self.read_namespace(|_, ns| Some(may_delete_outside(ns, id, live))) == Some(true)
+    }
+
+    /// Notes which of these objects own a resource with an unknown finalizer, for [`Self::may_delete_outside`]. Kubernetes deletes such a
+    /// resource with its owner, which may be of any kind.
+    pub(super) async fn find_owners_of_outside(&self, owners: &[(ObjectId, LiveObject)]) -> Result<(), Failed> {
+        let owners = Vec::from_iter(owners.iter().filter(|(_, live)| !live.is_declared_harmless));
+        if owners.is_empty() {
+            return Ok(());
         }
-        Ok(self.read_namespace(|_, ns| Some(may_delete_outside(ns, id, live))) == Some(true))
+        // Most updates drop a built-in object. Another controller's broken kind must not hold all of them up.
+        let is_lenient = !owners.iter().any(|(id, _)| may_reach_outside(&id.api_version, &id.kind));
+        let objects = self.custom_resources(is_lenient.then(|| Instant::now() + CHECK_WITHIN)).await?;
+        for (_, live) in owners {
+            let owned = with_owned(&objects, BTreeSet::from([live.uid.to_string()]));
+            let owned = Vec::from_iter(objects.iter().filter(|(_, it)| it.uid.as_ref().is_some_and(|uid| owned.contains(uid))).cloned());
+            if !undeclared(&owned).is_empty() {
+                self.writer.store.change_namespace(&self.namespace, |ns| ns.owners_of_outside.extend([live.uid.clone()]));
+            }
+        }
+        Ok(())
     }
 
     /// Removes an annotation that a person has added to a resource which was just applied. The class may have overwritten the settings
@@ -124,10 +155,10 @@ impl TenantWork<'_> {
 
     /// Whether a spare has a resource that its UID does not name. Customers that took other spares may use what that stands for.
     fn is_spare_with_shared_resource(&self) -> bool {
-        let (intent, mut rendered) =
-            (&self.desired.intent, self.rendered().into_iter().flat_map(|rendered| rendered.part(Part::Workloads)));
+        let intent = &self.desired.intent;
         let has_finalizer = |id| self.live(id).is_some_and(|live| live.has_unknown_finalizer);
-        intent.is_spare() && rendered.any(|it| has_finalizer(&it.id) && !it.body["spec"].to_string().contains(&intent.id.to_string()))
+        intent.is_spare()
+            && self.workloads().any(|it| has_finalizer(&it.id) && !it.body["spec"].to_string().contains(&intent.id.to_string()))
     }
 
     async fn with_unknown_finalizers(&self, lenient_until: Option<Instant>) -> Result<Vec<ObjectId>, Failed> {
@@ -142,7 +173,7 @@ impl TenantWork<'_> {
     }
 
     fn is_kind_of_class(&self, kind: &ApiResource) -> bool {
-        let rendered = self.rendered().into_iter().flat_map(|rendered| rendered.part(Part::Workloads)).map(|it| it.id.clone());
+        let rendered = self.workloads().map(|it| it.id.clone());
         let recorded = self.read_namespace(|_, ns| Some(ns.recorded()?.objects.iter().map(|it| it.id()).collect::<Vec<_>>()));
         rendered.chain(recorded.unwrap_or_default()).any(|id| id.kind == kind.kind && api_group(&id.api_version) == kind.group)
     }
@@ -214,27 +245,28 @@ fn refusal(id: &ObjectId, lives_on: bool) -> Failed {
         ("an original, clone, restored copy or taken spare", "; or delete the resource, if no other tenant uses that")
     };
     Failed::Refused(format!(
-        "{id} is kept, because its finalizer might delete what {user} still uses: in this cluster, make its controller keep that, and \
+        "{id} is kept, because a finalizer might delete what {user} still uses: in this cluster, make its controller keep that, and \
          annotate it with {annotation}={harmless}{otherwise}"
     ))
 }
 
 /// The objects with an unknown finalizer. An object that is declared harmless also speaks for the objects that it owns.
 fn undeclared(objects: &[(ObjectId, ObjectMeta)]) -> Vec<ObjectId> {
-    let harmless = with_owned(objects, is_declared_harmless);
+    let harmless =
+        with_owned(objects, objects.iter().filter(|(_, it)| is_declared_harmless(it)).filter_map(|(_, it)| it.uid.clone()).collect());
     let open = objects.iter().filter(|(_, it)| it.uid.as_ref().is_none_or(|uid| !harmless.contains(uid)));
     open.filter(|(id, it)| has_unknown_finalizer(&id.api_version, &id.kind, it)).map(|(id, _)| id.clone()).collect()
 }
 
-/// The UIDs of the chosen objects, and of all objects that they own, directly or not.
-fn with_owned(objects: &[(ObjectId, ObjectMeta)], is_chosen: impl Fn(&ObjectMeta) -> bool) -> BTreeSet<String> {
-    let mut found = BTreeSet::new();
+/// Adds the UIDs of all objects that those in `found` own, directly or not.
+fn with_owned(objects: &[(ObjectId, ObjectMeta)], mut found: BTreeSet<String>) -> BTreeSet<String> {
     loop {
-        let belongs = |it: &ObjectMeta| is_chosen(it) || it.owner_references.iter().flatten().any(|owner| found.contains(&owner.uid));
-        let more: BTreeSet<String> = objects.iter().filter(|(_, it)| belongs(it)).filter_map(|(_, it)| it.uid.clone()).collect();
-        if more.len() == found.len() {
-            return more;
+        let is_owned = |it: &ObjectMeta| it.owner_references.iter().flatten().any(|owner| found.contains(&owner.uid));
+        let (owned, known) =
+            (Vec::from_iter(objects.iter().filter(|(_, it)| is_owned(it)).filter_map(|(_, it)| it.uid.clone())), found.len());
+        found.extend(owned);
+        if found.len() == known {
+            return found;
         }
-        found = more;
     }
 }

@@ -26,8 +26,9 @@ impl TenantWork<'_> {
     }
 
     async fn delete_stale(&self, objects: Vec<(ObjectId, LiveObject)>) -> Result<(), Failed> {
+        Box::pin(self.find_owners_of_outside(&objects)).await?;
         for (id, live) in objects {
-            if Box::pin(self.keep_owner_of_outside(&id, &live)).await? {
+            if self.may_delete_outside(&id, &live) {
                 continue;
             }
             self.keep_secret_of(&id).await?;

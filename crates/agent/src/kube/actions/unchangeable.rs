@@ -39,7 +39,7 @@ impl TenantWork<'_> {
                 continue;
             };
             if self.is_unchangeable(manifest).await? {
-                Box::pin(self.check_outside_of(id)).await?;
+                Box::pin(self.check_replaceable(id, &live)).await?;
                 info!(tenant = %self.desired.intent.name, object = %id, "replacing a stopped object, because an immutable field differs");
                 self.keep_claims_of(id).await?;
                 self.writer.delete(id, &self.namespace, &live).await?;

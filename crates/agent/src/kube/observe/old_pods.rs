@@ -35,7 +35,8 @@ pub(crate) fn prunable<'a>(
 /// the same database, and no backup contains that database.
 pub(super) fn kept_resource(cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered) -> Option<String> {
     let is_kept = |id: &ObjectId| cluster.object(ns, id).is_some_and(|live| may_delete(id, live) && may_delete_outside(ns, id, live));
-    let id = ns.recorded()?.stale(Part::Workloads, rendered).find(is_kept)?;
+    let record = ns.recorded()?;
+    let id = Part::ALL.into_iter().flat_map(|part| record.stale(part, rendered)).find(is_kept)?;
     let (annotation, harmless) = HARMLESS_DELETION;
     Some(format!(
         "{id} is kept although the class no longer has it, because a finalizer might delete what the tenant still uses: make its \
@@ -89,5 +90,6 @@ pub(crate) fn in_the_way<'a>(cluster: &'a ClusterState, ns: &'a NamespaceState, 
         "Job" | "CronJob" | "HorizontalPodAutoscaler" => !live.stopped,
         _ => rendered.part(Part::Workloads).any(|workload| reads_if_present(workload, id)),
     };
-    stale.filter_map(|id| cluster.object(ns, &id).filter(|live| may_delete(&id, live) && harms(&id, live)).map(|live| (id, live))).collect()
+    let must_go = |id: &ObjectId, live: &LiveObject| may_delete(id, live) && !may_delete_outside(ns, id, live) && harms(id, live);
+    stale.filter_map(|id| cluster.object(ns, &id).filter(|live| must_go(&id, live)).map(|live| (id, live))).collect()
 }
