@@ -488,6 +488,7 @@ impl<I: Interpreter> Engine<I> {
             time: self.clock.now(),
         };
         self.reporter.add_notices(self.interpreter.take_notices());
+        self.reporter.add_notices(self.superseded.notices.take());
         let name_of = |id| self.intent.tenants().get(&id).map(|tenant| &tenant.intent.name);
         self.reporter.send(&sources.collect(&facts, |tenant| self.interpreter.gate_state(tenant)), name_of, reports)
     }

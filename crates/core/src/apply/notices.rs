@@ -1,8 +1,9 @@
 //! Records the notices of agents as events, and stores the sizes of volumes that have not grown as requested.
 
 use super::applier::{Applier, CommandResult};
-use crate::model::notice::{Notice, NoticeKind, NoticeReport};
-use crate::model::{EventKind, Millis, Tenant, TenantEvent, place_in};
+use crate::model::notice::{MAX_NOTICE_BYTES, Notice, NoticeKind, NoticeReport};
+use crate::model::{EventKind, FeatureLevel, Millis, Tenant, TenantEvent, one_line, place_in};
+use crate::rules::intent::of_superseded;
 use crate::rules::{changes_short_volumes, check_notices, reporting_cluster};
 use crate::state::State;
 
@@ -14,9 +15,14 @@ impl Applier<'_> {
         check_notices(report)?;
         let cluster = reporting_cluster(self.state, &report.cluster, &report.uid)?.clone();
         for (id, notice) in &report.notices {
-            let tenant = self.state.tenant_by_id(*id).filter(|tenant| place_in(tenant, cluster.id).is_some());
-            if let Some(tenant) = tenant.filter(|tenant| !is_recorded(self.state, tenant, notice)) {
+            let Some(tenant) = self.state.tenant_by_id(*id).filter(|tenant| !is_recorded(self.state, tenant, notice)) else { continue };
+            if place_in(&tenant, cluster.id).is_some() {
                 self.keep_tenant(tenant, Some(EventKind::Notice(notice.clone())));
+            } else if self.state.level() >= FeatureLevel::REPORTED_ORPHANS
+                && of_superseded(self.state, &tenant, cluster.id, notice.epoch).is_some()
+            {
+                let message = one_line(&format!("its orphan in {}: {}", cluster.spec.name, notice.message), MAX_NOTICE_BYTES);
+                self.keep_tenant(tenant, Some(EventKind::Notice(Notice { message, ..notice.clone() })));
             }
         }
         for entry @ (id, _, volumes) in &report.short_volumes {

@@ -8,11 +8,12 @@ use roadstead_core::model::backup::{
     BackupCommand, CANNOT_SAVE, Cause, Consistency, FINDS_OWN_VOLUMES, HAS_LATER_EPOCH, NewTenant, News, Point, Repository, Source,
 };
 use roadstead_core::model::migration::{MoveOptions, Stage};
+use roadstead_core::model::notice::NoticeKind;
 use roadstead_core::model::orphans::OrphansReport;
 use roadstead_core::model::plan::{PlanControl, Purpose};
 use roadstead_core::model::{
-    AffinityKind, AffinityTarget, AffinityTerm, Ask, ClusterInfo, Command, Constraints, Incarnation, MAX_EVENTS_PER_TENANT, Millis,
-    Observation, ObservedPhase, ObservedTenant, Report, Revision, TenantId, TenantSpec, Timestamp, TopologyKey, TroubleKind,
+    AffinityKind, AffinityTarget, AffinityTerm, Ask, ClusterInfo, Command, Constraints, EventKind, Incarnation, MAX_EVENTS_PER_TENANT,
+    Millis, Observation, ObservedPhase, ObservedTenant, Report, Revision, TenantId, TenantSpec, Timestamp, TopologyKey, TroubleKind,
 };
 use roadstead_core::reconcile::TenantSeen;
 use roadstead_core::reconcile::backup::{expired, failed_stop};
@@ -283,6 +284,20 @@ fn only_an_orphan_from_a_lost_place_is_stopped() {
     }
     assert_eq!(["c1", "c2", "c3"].map(|other| is_stopped(&fleet, other, old.epoch)), [false; 3]);
     assert_eq!([old.epoch, fleet.state.revision()].map(|epoch| is_stopped(&fleet, "c0", epoch)), [true, false]);
+}
+
+#[test]
+fn only_the_cluster_with_the_orphan_adds_its_notices_to_the_events() {
+    let (mut fleet, _) = saved();
+    let (id, old) = (fleet.tenant("a").id, fleet.tenant("a").phase.binding().unwrap());
+    fail_over_with(&mut fleet, PlanControl::Restore { accepts_loss: true });
+    let stranger = ["c1", "c2"].into_iter().find(|it| home_of(&fleet, "a") != *it).unwrap();
+    for (number, cluster) in [(1, stranger), (2, "c0")] {
+        fleet.must(notice(cluster, id, old.epoch, NoticeKind::QuiesceFailed, number));
+    }
+    let events = fleet.state.events_of(id).0.into_iter();
+    let notices = Vec::from_iter(events.filter_map(|it| if let EventKind::Notice(notice) = it.kind { Some(notice.message) } else { None }));
+    assert!(matches!(&notices[..], [only] if only.starts_with("its orphan in c0: ")), "{notices:?}");
 }
 
 #[test]

@@ -32,6 +32,7 @@ pub(in crate::engine) struct Log {
     pub(in crate::engine) is_read_only: bool,
     /// Whether the next action panics.
     pub(in crate::engine) next_action_panics: bool,
+    pub(in crate::engine) stop_blocker: Option<String>,
     pub(in crate::engine) generation: Revision,
     pub(in crate::engine) removals: RecentRemovals,
     pub(in crate::engine) begun: Vec<Action>,
@@ -137,7 +138,11 @@ impl Interpreter for TestCluster {
     }
 
     fn observe(&self, _tenant: &DesiredTenant) -> Result<TenantSeen, Failed> {
-        self.tenant()
+        Ok(TenantSeen { stop_blocker: self.log(|log| log.stop_blocker.clone()), ..self.tenant()? })
+    }
+
+    fn observe_orphan(&self, _id: TenantId) -> Option<TenantSeen> {
+        self.tenant().ok()
     }
 
     fn find_orphans(&self, is_named: impl Fn(TenantId) -> bool) -> Result<Vec<(TenantId, TenantSeen)>, Failed> {
