@@ -233,16 +233,35 @@ async fn an_orphan_is_guarded_for_a_resource_that_its_class_lacks(world: &World)
     .await
 }
 
+/// Returns the API of the owner's kind.
+async fn add_owned_database(world: &World, namespace: &str, ObjectId { api_version, kind, name }: &ObjectId) -> Result<Api<DynamicObject>> {
+    let owners = resources(world, namespace, (api_version.split_once('/').map_or("", |(group, _)| group), kind));
+    let reference = json!({"apiVersion": api_version, "kind": kind, "name": name, "uid": owners.get(name).await?.uid()});
+    let metadata = json!({"name": "child", "finalizers": ["example.com/finalizer"], "ownerReferences": [reference]});
+    let child = json!({"apiVersion": "rds.services.k8s.aws/v1", "kind": "DBInstance", "metadata": metadata});
+    resources(world, namespace, DATABASE).create(&PostParams::default(), &from_value(child)?).await?;
+    Ok(owners)
+}
+
+async fn a_stop_deletes_a_route_but_not_the_database_that_it_owns(world: &World) -> Result<()> {
+    let backend = json!({"spec": {"defaultBackend": {"service": {"name": "web", "port": {"number": 80}}}}});
+    let (mut job, route) =
+        (with_workloads(world, 2, "routed", Vec::new()), manifest("routed", 2, "networking.k8s.io/v1", "Ingress", "main", backend));
+    world.change(&mut job, |rendered| rendered.parts.extend([(Part::Routes, vec![route.clone()])]));
+    world.until_condition(&job, &Condition::Running).await?;
+    let routes = add_owned_database(world, "routed", &route.id).await?;
+    job.intent.role = Role::Stopped;
+    world.step_until("the route is gone", &job, || async { Ok(routes.get_opt("main").await?.is_none()) }).await?;
+    let database = resources(world, "routed", DATABASE).get("child").await?;
+    ensure!(database.owner_references().is_empty() && database.metadata.deletion_timestamp.is_none(), "{database:?}");
+    Ok(())
+}
+
 async fn a_dropped_object_stays_for_the_finalizer_of_a_resource_that_it_owns(world: &World, owner: Manifest, id: u64) -> Result<()> {
     let namespace = owner.body["metadata"]["namespace"].as_str().context("no namespace")?;
     let mut job = with_workloads(world, id, namespace, vec![owner.clone(), resource(namespace, id, SCALER)]);
     world.until_condition(&job, &Condition::Running).await?;
-    let ObjectId { api_version, kind, .. } = &owner.id;
-    let owners = resources(world, namespace, (api_version.split_once('/').map_or("", |(group, _)| group), kind));
-    let reference = json!({"apiVersion": api_version, "kind": kind, "name": "main", "uid": owners.get("main").await?.uid()});
-    let metadata = json!({"name": "child", "finalizers": ["example.com/finalizer"], "ownerReferences": [reference]});
-    let child = json!({"apiVersion": "rds.services.k8s.aws/v1", "kind": "DBInstance", "metadata": metadata});
-    resources(world, namespace, DATABASE).create(&PostParams::default(), &from_value(child)?).await?;
+    let (owners, kind) = (add_owned_database(world, namespace, &owner.id).await?, &owner.id.kind);
     world.change(&mut job, |rendered| rendered.parts.extend([(Part::Workloads, vec![resource(namespace, id, SCALER)])]));
     world.until_condition(&job, &Condition::Running).await?;
     assert!(world.kube.observe(&job)?.warning.is_some_and(|it| it.starts_with(&format!("{kind}/main is kept"))));
@@ -337,7 +356,7 @@ async fn no_scaler_starts_a_stopped_copy_even_without_the_agent() -> Result<()> 
     returned.intent.epoch.index += 1;
     world.step_until("the tenant has pods again", &returned, || async { Ok(count_pods().await? == 2) }).await?;
     assert!(!is_paused().await?);
-    Ok(())
+    a_stop_deletes_a_route_but_not_the_database_that_it_owns(&world).await
 }
 
 #[tokio::test]

@@ -25,7 +25,7 @@ impl TenantWork<'_> {
                 self.note(id, self.read_namespace(|_, ns| note_of_absence(ns, rendered, id, &body)).filter(|_| live.is_none())).await?;
                 self.report_if_repair(id, live.map(|_| "its data or labels"));
             }
-            (Some(Change::Delete), Some(live)) => self.writer.delete(id, &self.namespace, &live).await?,
+            (Some(Change::Delete), Some(live)) => self.delete_object(id, &live).await?,
             (Some(Change::Delete), None) | (None, _) => return Ok(false),
         }
         Ok(true)

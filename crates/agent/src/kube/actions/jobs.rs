@@ -38,7 +38,7 @@ impl TenantWork<'_> {
         let known = self.read_record().await?;
         let mut record = known.clone();
         for (id, live) in self.existing(Part::Workloads).iter().filter(|(id, _)| id.kind == "Job" && !completed.contains(&id.name)) {
-            self.writer.delete(id, &self.namespace, live).await?;
+            self.delete_object(id, live).await?;
         }
         record.completed_hooks.retain(|name| completed.contains(name));
         record.keep_skipping(|name| completed.contains(name));
@@ -48,7 +48,7 @@ impl TenantWork<'_> {
                 continue;
             }
             if let Some(live) = self.live(&job.id) {
-                self.writer.delete(&job.id, &self.namespace, &live).await?;
+                self.delete_object(&job.id, &live).await?;
             }
             record.forget_job(&job.id);
             record.skipped_jobs.insert(job_key(job));
@@ -59,7 +59,7 @@ impl TenantWork<'_> {
     /// Deletes the CronJobs that a tenant left here when it moved away. Resumed, they would catch up on runs that the other cluster has made.
     pub(super) async fn drop_old_cron_jobs(&self) -> Result<(), Failed> {
         for (id, live) in self.existing(Part::Workloads).iter().filter(|(id, live)| id.kind == "CronJob" && live.held_stopped) {
-            self.writer.delete(id, &self.namespace, live).await?;
+            self.delete_object(id, live).await?;
         }
         Ok(())
     }

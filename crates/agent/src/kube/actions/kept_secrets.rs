@@ -34,7 +34,7 @@ impl TenantWork<'_> {
         for (name, hash) in lost {
             let (id, own) = (core_object("Secret", &name), RecordedSecret { generated: true, hash: Some(hash) });
             if let Some(live) = self.live(&id).filter(|_| known.secrets.get(&name).is_some_and(|other| *other != own)) {
-                self.writer.delete(&id, &self.namespace, &live).await?;
+                self.delete_object(&id, &live).await?;
             }
             record.secrets.insert(name, own);
         }

@@ -1,8 +1,8 @@
 //! Carries out the actions that [`roadstead_core::reconcile`] decides on, for one tenant at a time.
 //!
 //! Modules in reading order; each module uses only earlier modules: `stop_timers`, `writer` (writes objects), `pull_secret`, `work` (a tenant with
-//! everything that its actions need), `outside` (resources whose deletion reaches beyond the cluster), `lock` (against pods),
-//! `shared_disks` and `reattach` (disks that two clusters reach), `certificates` (keeps their Secrets),
+//! everything that its actions need), `custom_resources`, `outside` (resources whose deletion reaches beyond the cluster),
+//! `lock` (against pods), `shared_disks` and `reattach` (disks that two clusters reach), `certificates` (keeps their Secrets),
 //! `record` (what was created), `hooks`, `operators` (their resources and claims), `prune` (deletes objects that are no longer rendered),
 //! `failed_steps` and `exec` (the steps of a stop), `personalise`,
 //! `diff` (what `put` would change), `jobs`, `before_stop` (ceded values that a stop overwrites), `stop`, `successors`, `start_order`, `put` (a part's
@@ -14,6 +14,7 @@ mod stop_timers;
 mod writer;
 mod pull_secret;
 mod work;
+mod custom_resources;
 mod outside;
 mod lock;
 mod shared_disks;

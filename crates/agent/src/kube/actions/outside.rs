@@ -1,20 +1,18 @@
 //! Finds the custom resources whose deletion might delete something outside of the cluster that a tenant still uses.
-//!
-//! The watches know only the objects of classes, and may lag behind. So this module asks the API server for all custom resources in the
-//! namespace: those that people have added, and those that other resources own, are deleted with the namespace too.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use futures::{StreamExt, stream};
-use kube::Api;
-use kube::api::{ApiResource, DynamicObject, ListParams, ObjectMeta};
+use kube::api::{ApiResource, DeleteParams, ObjectMeta};
 use roadstead_class::{HARMLESS_DELETION, Manifest, ObjectId, is_declared_harmless as declares_harmless, may_reach_outside};
 use roadstead_core::model::Role;
+use roadstead_core::model::migration::{Side, Stage};
 use roadstead_core::reconcile::Part;
 use serde_json::json;
 use tokio::time::{Instant, timeout_at};
+use tracing::warn;
 
+use super::custom_resources::Listing;
 use super::work::TenantWork;
 use super::writer::Writer;
 use crate::interpreter::Failed;
@@ -22,13 +20,9 @@ use crate::kube::copies::MOVE_MANAGER;
 use crate::kube::object::LiveObject;
 use crate::kube::object::finalizers::{has_unknown_finalizer, is_declared_harmless};
 use crate::kube::object::labels::OUTSIDE_ANNOTATION;
-use crate::kube::observe::ownership::may_delete_outside;
+use crate::kube::observe::ownership::{may_delete_outside, owns_outside};
 use crate::kube::record::{api_group, core_object};
-use crate::kube::requests::{call, in_time};
-use crate::kube::{custom_kinds, errors};
 
-/// The maximum number of kinds that are listed at the same time.
-const MAX_LISTS: usize = 16;
 /// How long the check before a move waits for kinds that the class does not have. A caller may wait for its dry run.
 const CHECK_WITHIN: Duration = Duration::from_secs(3);
 
@@ -110,13 +104,21 @@ impl TenantWork<'_> {
         self.check_outside().await
     }
 
-    /// Fails if an object that is deleted only to be created again owns a resource with an unknown finalizer.
-    pub(super) async fn check_replaceable(&self, id: &ObjectId, live: &LiveObject) -> Result<(), Failed> {
-        if may_reach_outside(&id.api_version, &id.kind) {
-            return self.check_outside_of(id).await;
+    /// Deletes an object that must go, such as a route at a stop. If it owns a resource with an unknown finalizer, all that it owns stays.
+    pub(super) async fn delete_object(&self, id: &ObjectId, live: &LiveObject) -> Result<(), Failed> {
+        // Such a resource is an obstacle of a move, so the stop of a move does not wait for the lists. No error holds any stop up.
+        if !self.desired.intent.is_at(Side::Source, Stage::Quiesce)
+            && let Err(error) = Box::pin(self.find_owners_of_outside(&[(id.clone(), live.clone())])).await
+        {
+            warn!(tenant = %self.desired.intent.name, object = %id, %error, "an object is deleted although what it owns is unknown");
         }
-        self.find_owners_of_outside(&[(id.clone(), live.clone())]).await?;
-        if self.may_delete_outside(id, live) { Err(refusal(id, true)) } else { Ok(()) }
+        if !self.read_namespace(|_, ns| Some(owns_outside(ns, live))).unwrap_or_default() {
+            return self.writer.delete(id, &self.namespace, live).await;
+        }
+        self.writer.delete_with(id, &self.namespace, live, DeleteParams::orphan()).await?;
+        let what = format!("{id} was deleted, but the objects that it owned stay, because a finalizer might delete what the tenant uses");
+        self.writer.notices.add_repair(&self.desired.intent, &what);
+        Ok(())
     }
 
     pub(super) fn may_delete_outside(&self, id: &ObjectId, live: &LiveObject) -> bool {
@@ -188,48 +190,6 @@ pub(crate) async fn guard_orphan(writer: &Writer, namespace: &str) -> Result<(),
     let Some(found) = undeclared(&objects).iter().map(ObjectId::to_string).find(|id| !operated.contains(id)) else { return Ok(()) };
     let guard = json!({"metadata": {"annotations": {OUTSIDE_ANNOTATION: found}}});
     writer.merge(&core_object("Namespace", namespace), "", guard, MOVE_MANAGER).await
-}
-
-struct Listing<'a> {
-    writer: &'a Writer,
-    namespace: &'a str,
-    /// Whether a kind must never be left out.
-    is_required: &'a (dyn Fn(&ApiResource) -> bool + Sync),
-}
-
-impl Listing<'_> {
-    /// With `lenient_until`, leaves out the kinds of others that cannot be listed by then.
-    async fn custom_resources(&self, lenient_until: Option<Instant>) -> Result<Vec<(ObjectId, ObjectMeta)>, Failed> {
-        let mut kinds = call("the cluster's kinds", custom_kinds(&self.writer.client)).await?;
-        kinds.retain(|kind| may_reach_outside(&kind.api_version, &kind.kind));
-        let lists = kinds.into_iter().map(|kind| async move {
-            let listed = match lenient_until.filter(|_| !(self.is_required)(&kind)) {
-                Some(limit) => Ok(timeout_at(limit, self.list_kind(&kind)).await.ok().and_then(Result::ok).unwrap_or_default()),
-                None => self.list_kind(&kind).await,
-            };
-            (kind, listed)
-        });
-        let mut objects = Vec::new();
-        for (kind, listed) in stream::iter(lists).buffered(MAX_LISTS).collect::<Vec<_>>().await {
-            for object in listed? {
-                let name = object.name.clone().unwrap_or_default();
-                objects.push((ObjectId { api_version: kind.api_version.clone(), kind: kind.kind.clone(), name }, object));
-            }
-        }
-        Ok(objects)
-    }
-
-    async fn list_kind(&self, kind: &ApiResource) -> Result<Vec<ObjectMeta>, Failed> {
-        let api = Api::<DynamicObject>::namespaced_with(self.writer.client.clone(), self.namespace, kind);
-        let what = format!("the tenant's {}", kind.plural);
-        match in_time(&what, api.list_metadata(&ListParams::default())).await? {
-            Ok(listed) => Ok(listed.items.into_iter().map(|one| one.metadata).collect()),
-            Err(kube::Error::Api(status)) if status.code == 404 => Ok(Vec::new()),
-            // The kind was installed after the last `join`. The differences of each copy name such kinds.
-            Err(kube::Error::Api(status)) if status.code == 403 && !(self.is_required)(kind) => Ok(Vec::new()),
-            Err(error) => Err(errors::api_error(error, &what)),
-        }
-    }
 }
 
 /// The cluster may prefer another version of a kind than the class has.

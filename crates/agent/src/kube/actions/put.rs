@@ -103,7 +103,7 @@ impl TenantWork<'_> {
         let Some((name, pod, replace, live)) = found else { return Ok(false) };
         match replace {
             Replace::Pod => self.delete_pod(&name, pod.uid.into()).await?,
-            Replace::StatefulSet => self.writer.delete(id, &self.namespace, &live).await?,
+            Replace::StatefulSet => self.delete_object(id, &live).await?,
         }
         let what = format!("{id}: a pod of an earlier version blocked the update, and was replaced ({})", pod.trouble.unwrap_or_default());
         self.writer.notices.add_repair(&self.desired.intent, &what);

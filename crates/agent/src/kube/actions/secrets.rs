@@ -159,7 +159,7 @@ impl TenantWork<'_> {
         if has_type || may_be_generated || !may_delete(id, &live) {
             return Ok(());
         }
-        self.writer.delete(id, &self.namespace, &live).await
+        self.delete_object(id, &live).await
     }
 
     /// Reads the data of a generated secret without its texts; `None` if the secret was never generated.

@@ -100,7 +100,7 @@ impl TenantWork<'_> {
         for (id, live) in self.existing(Part::Routes) {
             if may_delete(&id, &live) {
                 self.keep_secret_of(&id).await?;
-                self.writer.delete(&id, &self.namespace, &live).await?;
+                self.delete_object(&id, &live).await?;
             }
         }
         Ok(())
@@ -213,7 +213,7 @@ impl TenantWork<'_> {
     async fn stop_object(&self, id: &ObjectId, live: &LiveObject) -> Result<(), Failed> {
         match stop_change(id, live) {
             None => Ok(()),
-            Some(StopChange::Delete) => self.writer.delete(id, &self.namespace, live).await,
+            Some(StopChange::Delete) => self.delete_object(id, live).await,
             // A step of the class takes the place of the pause, because both would be fields of the same manager.
             Some(StopChange::Pause) if self.rendered().is_ok_and(|it| it.stop_patches().any(|(patched, _)| patched == id)) => Ok(()),
             Some(StopChange::Pause) => {

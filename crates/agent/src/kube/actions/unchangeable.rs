@@ -39,10 +39,10 @@ impl TenantWork<'_> {
                 continue;
             };
             if self.is_unchangeable(manifest).await? {
-                Box::pin(self.check_replaceable(id, &live)).await?;
+                Box::pin(self.check_outside_of(id)).await?;
                 info!(tenant = %self.desired.intent.name, object = %id, "replacing a stopped object, because an immutable field differs");
                 self.keep_claims_of(id).await?;
-                self.writer.delete(id, &self.namespace, &live).await?;
+                self.delete_object(id, &live).await?;
                 result = Ok(());
             }
         }
@@ -58,7 +58,7 @@ impl TenantWork<'_> {
         for Manifest { id, .. } in self.rendered()?.part(Part::Workloads).filter(|_| has_arrived) {
             if let Some(live) = self.live(id).filter(|live| live.held_stopped && live.may_start_old_pods && may_delete(id, live)) {
                 info!(tenant = %self.desired.intent.name, object = %id, "replacing a stopped workload that may start old pods");
-                self.writer.delete(id, &self.namespace, &live).await?;
+                self.delete_object(id, &live).await?;
                 is_found = true;
             }
         }

@@ -126,9 +126,13 @@ impl Writer {
 
     /// Deletes an object if it still has the UID of `live`. Also succeeds if the object no longer exists.
     pub(crate) async fn delete(&self, id: &ObjectId, namespace: &str, live: &LiveObject) -> Result<(), Failed> {
+        self.delete_with(id, namespace, live, DeleteParams::background()).await
+    }
+
+    pub(super) async fn delete_with(&self, id: &ObjectId, namespace: &str, live: &LiveObject, how: DeleteParams) -> Result<(), Failed> {
         let (_, api) = self.api(id, namespace)?;
         let same = Preconditions { uid: Some(live.uid.to_string()), resource_version: None };
-        let params = DeleteParams { preconditions: Some(same), ..DeleteParams::background() };
+        let params = DeleteParams { preconditions: Some(same), ..how };
         call_opt(&id.to_string(), api.delete(&id.name, &params)).await.map(drop)
     }
 }

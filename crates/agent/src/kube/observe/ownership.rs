@@ -55,8 +55,12 @@ pub(crate) fn is_tenant_volume(desired: &DesiredTenant, name: &str, claim: &Live
 
 /// Whether the deletion of a resource might delete something outside of the cluster. An operator with claims keeps its data in the cluster.
 pub(crate) fn may_delete_outside(ns: &NamespaceState, id: &ObjectId, live: &LiveObject) -> bool {
-    let owns_outside = ns.owners_of_outside.contains(&live.uid) && !live.is_declared_harmless;
-    (live.has_unknown_finalizer || owns_outside) && ns.recorded().is_none_or(|record| !record.operated.contains(&id.to_string()))
+    (live.has_unknown_finalizer || owns_outside(ns, live)) && ns.recorded().is_none_or(|record| !record.operated.contains(&id.to_string()))
+}
+
+/// Whether an object is known to own a resource with an unknown finalizer.
+pub(crate) fn owns_outside(ns: &NamespaceState, live: &LiveObject) -> bool {
+    ns.owners_of_outside.contains(&live.uid) && !live.is_declared_harmless
 }
 
 /// Whether a controller has yet to act on the deletion of a resource. A change could take away the setting that makes it keep a database.
