@@ -233,10 +233,13 @@ async fn an_orphan_is_guarded_for_a_resource_that_its_class_lacks(world: &World)
     .await
 }
 
-/// Returns the API of the owner's kind.
+/// A ConfigMap stands between the owner and the database. Returns the API of the owner's kind.
 async fn add_owned_database(world: &World, namespace: &str, ObjectId { api_version, kind, name }: &ObjectId) -> Result<Api<DynamicObject>> {
     let owners = resources(world, namespace, (api_version.split_once('/').map_or("", |(group, _)| group), kind));
     let reference = json!({"apiVersion": api_version, "kind": kind, "name": name, "uid": owners.get(name).await?.uid()});
+    let between = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "between", "ownerReferences": [reference]}});
+    let between = resources(world, namespace, ("", "ConfigMap")).create(&PostParams::default(), &from_value(between)?).await?;
+    let reference = json!({"apiVersion": "v1", "kind": "ConfigMap", "name": "between", "uid": between.uid()});
     let metadata = json!({"name": "child", "finalizers": ["example.com/finalizer"], "ownerReferences": [reference]});
     let child = json!({"apiVersion": "rds.services.k8s.aws/v1", "kind": "DBInstance", "metadata": metadata});
     resources(world, namespace, DATABASE).create(&PostParams::default(), &from_value(child)?).await?;
@@ -252,8 +255,8 @@ async fn a_stop_deletes_a_route_but_not_the_database_that_it_owns(world: &World)
     let routes = add_owned_database(world, "routed", &route.id).await?;
     job.intent.role = Role::Stopped;
     world.step_until("the route is gone", &job, || async { Ok(routes.get_opt("main").await?.is_none()) }).await?;
-    let database = resources(world, "routed", DATABASE).get("child").await?;
-    ensure!(database.owner_references().is_empty() && database.metadata.deletion_timestamp.is_none(), "{database:?}");
+    let between = resources(world, "routed", ("", "ConfigMap")).get("between").await?;
+    ensure!(between.owner_references().is_empty() && between.metadata.deletion_timestamp.is_none(), "{between:?}");
     Ok(())
 }
 

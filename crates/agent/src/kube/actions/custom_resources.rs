@@ -1,11 +1,14 @@
-//! Lists the custom resources of a namespace that may stand for something outside of the cluster.
+//! Lists the custom resources of a namespace that may stand for something outside of the cluster, and finds their owners.
 //!
 //! The watches know only the objects of classes, and may lag behind. So this module asks the API server for all custom resources in the
 //! namespace: those that people have added, and those that other resources own, are deleted with the namespace too.
 
+use std::collections::BTreeSet;
+
 use futures::{StreamExt, stream};
 use kube::Api;
 use kube::api::{ApiResource, DynamicObject, ListParams, ObjectMeta};
+use kube::core::GroupVersion;
 use roadstead_class::{ObjectId, may_reach_outside};
 use tokio::time::{Instant, timeout_at};
 
@@ -57,4 +60,34 @@ impl Listing<'_> {
             Err(error) => Err(errors::api_error(error, &what)),
         }
     }
+}
+
+/// The UIDs of the objects that own the `chosen` ones among `listed`, directly or through objects of any kind, such as a ReplicaSet.
+pub(super) async fn owners_above(
+    writer: &Writer,
+    namespace: &str,
+    listed: &[(ObjectId, ObjectMeta)],
+    chosen: &[ObjectId],
+) -> Result<BTreeSet<String>, Failed> {
+    let chosen = listed.iter().filter(|(id, _)| chosen.contains(id));
+    let (mut found, mut open) = (BTreeSet::new(), Vec::from_iter(chosen.flat_map(|(_, it)| it.owner_references.iter().flatten().cloned())));
+    while let Some(owner) = open.pop() {
+        if !found.insert(owner.uid.clone()) {
+            continue;
+        }
+        if let Some((_, known)) = listed.iter().find(|(_, it)| it.uid.as_ref() == Some(&owner.uid)) {
+            open.extend(known.owner_references.iter().flatten().cloned());
+        } else if let Ok(version) = owner.api_version.parse::<GroupVersion>() {
+            let (kind, what) = (ApiResource::from_gvk(&version.with_kind(&owner.kind)), format!("{}/{}", owner.kind, owner.name));
+            match in_time(&what, Api::<DynamicObject>::namespaced_with(writer.client.clone(), namespace, &kind).get_metadata(&owner.name))
+                .await?
+            {
+                Ok(read) => open.extend(read.metadata.owner_references.into_iter().flatten()),
+                // The owner is gone, or is of a kind that no class contains.
+                Err(kube::Error::Api(status)) if matches!(status.code, 403 | 404) => {}
+                Err(error) => return Err(errors::api_error(error, &what)),
+            }
+        }
+    }
+    Ok(found)
 }

@@ -12,7 +12,7 @@ use serde_json::json;
 use tokio::time::{Instant, timeout_at};
 use tracing::warn;
 
-use super::custom_resources::Listing;
+use super::custom_resources::{Listing, owners_above};
 use super::work::TenantWork;
 use super::writer::Writer;
 use crate::interpreter::Failed;
@@ -60,7 +60,8 @@ impl TenantWork<'_> {
 
     /// Fails if the deletion of the namespace might reach something outside that a living tenant uses.
     pub(super) async fn check_outside(&self) -> Result<(), Failed> {
-        if !self.desired.intent.keeps_outside() && !self.is_spare_with_shared_resource() {
+        // Only the controller knows which field names a database, so a spare's resource may name that of a customer.
+        if !self.desired.intent.keeps_outside() && !self.desired.intent.is_spare() {
             return self.check_settings_arrived().await;
         }
         self.with_unknown_finalizers(None).await?.first().map_or(Ok(()), |id| Err(refusal(id, self.desired.intent.lives_on())))
@@ -135,13 +136,10 @@ impl TenantWork<'_> {
         // Most updates drop a built-in object. Another controller's broken kind must not hold all of them up.
         let is_lenient = !owners.iter().any(|(id, _)| may_reach_outside(&id.api_version, &id.kind));
         let objects = self.custom_resources(is_lenient.then(|| Instant::now() + CHECK_WITHIN)).await?;
-        for (_, live) in owners {
-            let owned = with_owned(&objects, BTreeSet::from([live.uid.to_string()]));
-            let owned = Vec::from_iter(objects.iter().filter(|(_, it)| it.uid.as_ref().is_some_and(|uid| owned.contains(uid))).cloned());
-            if !undeclared(&owned).is_empty() {
-                self.writer.store.change_namespace(&self.namespace, |ns| ns.owners_of_outside.extend([live.uid.clone()]));
-            }
-        }
+        let at_risk = undeclared(&objects);
+        let above = owners_above(self.writer, &self.namespace, &objects, &at_risk).await?;
+        let found = owners.into_iter().map(|(_, live)| live.uid.clone()).filter(|uid| above.contains(&**uid));
+        self.writer.store.change_namespace(&self.namespace, |ns| ns.owners_of_outside.extend(found));
         Ok(())
     }
 
@@ -153,14 +151,6 @@ impl TenantWork<'_> {
             self.writer.merge(id, &self.namespace, json!({"metadata": {"annotations": {annotation: null}}}), MOVE_MANAGER).await?;
         }
         Ok(())
-    }
-
-    /// Whether a spare has a resource that its UID does not name. Customers that took other spares may use what that stands for.
-    fn is_spare_with_shared_resource(&self) -> bool {
-        let intent = &self.desired.intent;
-        let has_finalizer = |id| self.live(id).is_some_and(|live| live.has_unknown_finalizer);
-        intent.is_spare()
-            && self.workloads().any(|it| has_finalizer(&it.id) && !it.body["spec"].to_string().contains(&intent.id.to_string()))
     }
 
     async fn with_unknown_finalizers(&self, lenient_until: Option<Instant>) -> Result<Vec<ObjectId>, Failed> {
@@ -212,21 +202,20 @@ fn refusal(id: &ObjectId, lives_on: bool) -> Failed {
 
 /// The objects with an unknown finalizer. An object that is declared harmless also speaks for the objects that it owns.
 fn undeclared(objects: &[(ObjectId, ObjectMeta)]) -> Vec<ObjectId> {
-    let harmless =
-        with_owned(objects, objects.iter().filter(|(_, it)| is_declared_harmless(it)).filter_map(|(_, it)| it.uid.clone()).collect());
+    let harmless = with_owned(objects, is_declared_harmless);
     let open = objects.iter().filter(|(_, it)| it.uid.as_ref().is_none_or(|uid| !harmless.contains(uid)));
     open.filter(|(id, it)| has_unknown_finalizer(&id.api_version, &id.kind, it)).map(|(id, _)| id.clone()).collect()
 }
 
-/// Adds the UIDs of all objects that those in `found` own, directly or not.
-fn with_owned(objects: &[(ObjectId, ObjectMeta)], mut found: BTreeSet<String>) -> BTreeSet<String> {
+/// The UIDs of the chosen objects, and of all objects that they own, directly or not.
+fn with_owned(objects: &[(ObjectId, ObjectMeta)], is_chosen: impl Fn(&ObjectMeta) -> bool) -> BTreeSet<String> {
+    let mut found = BTreeSet::new();
     loop {
-        let is_owned = |it: &ObjectMeta| it.owner_references.iter().flatten().any(|owner| found.contains(&owner.uid));
-        let (owned, known) =
-            (Vec::from_iter(objects.iter().filter(|(_, it)| is_owned(it)).filter_map(|(_, it)| it.uid.clone())), found.len());
-        found.extend(owned);
-        if found.len() == known {
-            return found;
+        let belongs = |it: &ObjectMeta| is_chosen(it) || it.owner_references.iter().flatten().any(|owner| found.contains(&owner.uid));
+        let more: BTreeSet<String> = objects.iter().filter(|(_, it)| belongs(it)).filter_map(|(_, it)| it.uid.clone()).collect();
+        if more.len() == found.len() {
+            return more;
         }
+        found = more;
     }
 }
