@@ -192,6 +192,7 @@ fn write_log(level: FeatureLevel) -> Vec<(u64, Batch)> {
     }
     if level >= FeatureLevel::KEPT_BACKUPS {
         kept::keep_and_return(&mut fleet);
+        kept::purge_a_tenant_with_an_orphan(&mut fleet);
     }
     fleet.command(Command::Incarnate { incarnation: Incarnation(1) });
     if level >= FeatureLevel(11) {

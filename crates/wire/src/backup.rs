@@ -8,8 +8,9 @@ use roadstead_core::model::backup::{
 };
 use roadstead_core::model::limits::MAX_LABEL_LEN;
 use roadstead_core::model::secret::{PublicKey, Sealed};
-use roadstead_core::model::{Ask, MAX_VERSION_LEN, Millis, Name, RestoreFailure, Shape, Timestamp};
+use roadstead_core::model::{Ask, MAX_VERSION_LEN, Millis, Name, RestoreFailure, Shape, TenantId, Timestamp};
 use roadstead_core::rules::backup::{continues_since, key_of};
+use roadstead_core::state::State;
 use roadstead_seal::repository::{key_text, parse_key};
 
 use crate::check::{At, Check};
@@ -154,7 +155,13 @@ pub fn wire_point(point: &Point) -> v1::Backup {
         class: point.class.0.to_string(),
         version: point.class.1.clone(),
         counter: point.counter,
+        misdated: false,
     }
+}
+
+/// Adds what the placement service knows about the date of a tenant's backup.
+pub fn check_date(state: &State, id: TenantId, backup: &mut v1::Backup) {
+    backup.misdated = point(&mut Check::default(), At::Top("backup"), backup).is_some_and(|it| state.misdated_at(id, &it).is_some());
 }
 
 pub(crate) fn public_key(check: &mut Check, at: At<'_>, bytes: &[u8]) -> Option<PublicKey> {

@@ -1,4 +1,4 @@
-//! Converts the request for a tenant that starts with the backup of another one, and the mark that keeps a deleted tenant from returning.
+//! Converts the request for a tenant that starts with the backup of another one, and the marks that keep deleted or stale data from returning.
 
 use roadstead_api::v1;
 use roadstead_core::model::backup::{NewTenant, Repository, Source, StoreSpec};
@@ -58,6 +58,7 @@ pub struct DeletionMark {
     pub repository: Repository,
     pub revision: Revision,
     pub may_create: bool,
+    pub continued_in: Option<String>,
 }
 
 /// `None` unless the tenant is deleted, and has backups that could bring it back. A restored service may have forgotten an `undelete`.
@@ -66,13 +67,27 @@ pub fn wire_deletion_mark(state: &State, id: TenantId) -> Option<v1::DeletionMar
     let record = state.backups_of(id).filter(|it| it.extras.origin.is_none() && state.fenced_count() == 0)?;
     let (repository, newest) = record.repository.as_ref().zip(record.newest.as_ref())?;
     let tenant = state.tenant_by_id(id).filter(|tenant| tenant.phase.is_deleted())?;
-    Some(v1::DeletionMark {
-        store: Some(wire_store(&state.backup_store(&repository.store)?.spec)),
+    let store = &state.backup_store(&repository.store)?.spec;
+    Some(wire_mark(store, repository, tenant.changed.max(newest.revision), record.inherits(newest)))
+}
+
+/// `None` unless the tenant has recently changed its store.
+#[must_use]
+pub fn wire_left_repository(state: &State, id: TenantId) -> Option<v1::DeletionMark> {
+    let left = state.left_repository(id)?;
+    let mark = wire_mark(&left.store, &left.repository, left.revision, left.is_unwritten);
+    Some(v1::DeletionMark { continued_in: left.continued_in.to_string(), ..mark })
+}
+
+fn wire_mark(store: &StoreSpec, repository: &Repository, revision: Revision, may_create: bool) -> v1::DeletionMark {
+    v1::DeletionMark {
+        store: Some(wire_store(store)),
         repository: repository.name.clone(),
         passwords: repository.copies.iter().map(wire_password).collect(),
-        revision: Some(wire_revision(tenant.changed.max(newest.revision))),
-        may_create: record.inherits(newest),
-    })
+        revision: Some(wire_revision(revision)),
+        may_create,
+        continued_in: String::new(),
+    }
 }
 
 /// `None` if this version does not know a value.
@@ -82,5 +97,6 @@ pub fn deletion_mark(wire: &v1::DeletionMark) -> Option<DeletionMark> {
     let store = store(check, wire.store.as_ref())?;
     let copies = wire.passwords.iter().filter_map(|it| password(check, At::Top("passwords"), it)).collect();
     let repository = Repository { store: store.name.clone(), name: wire.repository.clone(), copies };
-    Some(DeletionMark { store, repository, revision: revision(&wire.revision?)?, may_create: wire.may_create })
+    let continued_in = Some(wire.continued_in.clone()).filter(|store| !store.is_empty());
+    Some(DeletionMark { store, repository, revision: revision(&wire.revision?)?, may_create: wire.may_create, continued_in })
 }

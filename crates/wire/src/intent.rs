@@ -91,6 +91,7 @@ pub fn wire_intent(intent: &TenantIntent) -> v1::TenantIntent {
         requests: Some(wire_requests(&intent.requests)),
         backup: None,
         deletion_mark: None,
+        left_repository: None,
         data_uid: intent.restore.data_uid.map(|uid| v1::DataUidIntent { uid: uid.to_string(), role: wire_role(intent.role).into() }),
         deny_egress: intent.deny_egress,
         sleep: sleep::wire_intent(intent.sleep),

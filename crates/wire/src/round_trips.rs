@@ -73,6 +73,7 @@ fn an_intent_stays_the_same() {
     let wire = v1::TenantIntent {
         backup: None,
         deletion_mark: None,
+        left_repository: None,
         data_uid: None,
         adoption: None,
         refill: None,

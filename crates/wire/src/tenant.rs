@@ -195,6 +195,10 @@ pub fn wire_in(state: &State, tenant: &Tenant) -> v1::Tenant {
         kept_policy: state.kept_policy(&tenant.spec).map(backup::wire_policy),
         ..backup::wire_status(record, &locked_out(state, tenant))
     });
+    if let Some(v1::BackupStatus { newest, restore, .. }) = &mut status.backup {
+        let restored = restore.iter_mut().flat_map(|it| &mut it.backup);
+        newest.iter_mut().chain(restored).for_each(|it| backup::check_date(state, tenant.id, it));
+    }
     if status.trouble.is_none() {
         status.trouble =
             backup_trouble(state, tenant).as_ref().map(wire_trouble).filter(|it| should_run || it.kind() == v1::trouble::Kind::Warning);

@@ -427,3 +427,17 @@ async fn a_cluster_that_returns_stops_the_tenant_and_keeps_its_volume_until_the_
     ensure!(restic(&fleet, &["dump", "--host", "data", "--tag", tag, "latest", "noise"])? == later, "the orphan's data is lost");
     Ok(())
 }
+
+#[tokio::test]
+async fn a_cluster_that_returns_also_stops_a_tenant_that_was_purged_meanwhile() -> Result<()> {
+    let fleet = Fleet::start(1).await?;
+    let (saved, writer) = (begin_backups(&fleet).await?, fleet.runs_in(SOURCE).await?);
+    fail_over(&fleet, SOURCE, TARGET).await?;
+    fleet.run(&["delete", "tenant", "acme", "--purge"])?;
+    until("the tenant is gone", async || tenant(&fleet).err().context("it exists")).await?;
+    let program = format!("/proc/{}/exe", writer.as_raw_nonzero());
+    ensure!(fs::read_link(&program).is_ok(), "the cut-off cluster has stopped the tenant");
+    fleet.reconnect(SOURCE)?;
+    until("the writer has ended", async || fs::read_link(&program).err().context("it runs")).await?;
+    has_noise(&fleet, SOURCE, &saved)
+}

@@ -67,6 +67,8 @@ async fn a_lost_fleet_returns_with_its_data_and_its_earlier_backups_but_without_
     assert_eq!(fs::metadata(&service)?.permissions().mode() & 0o777, 0o600);
     // No agent can mark the repository of the purged tenant from here on.
     lost.stop().await?;
+    // An agent that ends while it creates a repository leaves such a folder.
+    fs::create_dir_all(format!("{bucket}/anvils.{}/snapshots", "0".repeat(64)))?;
 
     let (world, recover) = (World::start().await?, ["restore", "--from", &bucket, "--recovery-key", &key]);
     let foreseen =
@@ -75,6 +77,7 @@ async fn a_lost_fleet_returns_with_its_data_and_its_earlier_backups_but_without_
     says(&refusal(&world, &recover)?, &["tenant/pinned waits"])?;
     assert_eq!(fs::read_to_string(orders(&world, "anvils")?)?, "latest");
     ensure!(world.get("tenant", "deleted").is_err());
+    says(&world.watch(&["delete", "tenant", "pinned", "--purge", "--dry-run"])?, &["`restore --from` would bring it back"])?;
 
     world.watch(&["restore", "anvils", "--at", &times[0], "--accept-loss", "--watch"])?;
     assert_eq!(fs::read_to_string(orders(&world, "anvils")?)?, "earlier");
@@ -99,5 +102,36 @@ async fn a_lost_fleet_returns_with_its_data_and_its_earlier_backups_but_without_
     anvils["spec"]["backup"] = json!({"store": "next", "every": "24h"});
     world.apply(&document("Tenant", "anvils", &anvils["spec"]))?;
     let again = ["restore", "anvils", "--as", "again", "--from", &next, "--recovery-key", &key, "--dry-run"];
-    until("its first backup in another store can return", async || says(&world.watch(&again)?, &["tenant/again of acme created"])).await
+    until("its first backup in another store can return", async || says(&world.watch(&again)?, &["tenant/again of acme created"])).await?;
+
+    // Here the tenant's store is another one, so it never writes a backup beside those from which it returns.
+    let third = World::start().await?;
+    for store in ["vault", "next"] {
+        third.apply(&document("BackupStore", store, &json!({"location": third.path(store), "recoveryKey": public_key})))?;
+    }
+    third.watch(&["restore", "--from", &next, "--recovery-key", &key])?;
+    let stale = ["restore", "anvils", "--as", "stale", "--from", &next, "--recovery-key", &key, "--dry-run"];
+    until("the old store names the new one", async || says(&refusal(&third, &stale)?, &["has later backups in store/next"])).await
+}
+
+#[tokio::test]
+async fn a_store_that_was_unreachable_when_its_tenant_left_is_a_warning_and_brings_no_stale_data() -> Result<()> {
+    let mut lost = World::start().await?;
+    let [old, away, next, key] = ["old", "away", "next", "fleet/recovery.key"].map(|name| lost.path(name).display().to_string());
+    let public_key = until("the key exists", async || Ok(lost.get("store", "local")?["spec"]["recoveryKey"].take())).await?;
+    let store = |name, location| document("BackupStore", name, &json!({"location": location, "recoveryKey": public_key}));
+    let tenant = |backup| document("Tenant", "anvils", &json!({"owner": "acme", "class": "named@1.0.0", "backup": backup}));
+    for document in [store("vault", &old), store("next", &next), CLASS.to_owned(), tenant(json!(null))] {
+        lost.apply(&document)?;
+    }
+    newest_backup(&lost, "anvils").await?;
+    fs::rename(&old, &away)?;
+    lost.apply(&tenant(json!({"store": "next", "every": "24h"})))?;
+    until("the missing mark is a warning", async || says(&lost.run(&["describe", "tenant", "anvils"])?, &["would bring stale data"]))
+        .await?;
+    lost.stop().await?;
+
+    let world = World::start().await?;
+    world.apply(&store("next", &next))?;
+    says(&refusal(&world, &["restore", "--from", &away, "--recovery-key", &key])?, &["is outdated: store/next has"])
 }

@@ -19,12 +19,21 @@ pub enum Ending {
     ContinuedIn(String),
 }
 
+/// A mark as a repository has it.
+#[derive(Clone, Debug)]
+pub struct Mark {
+    pub ending: Ending,
+    /// When it was written, by the clock of the tenant's cluster.
+    pub time: jiff::Timestamp,
+}
+
 impl Snapshot {
-    /// `None` unless this is a mark.
-    pub(super) fn ending(&self) -> Option<(Revision, Ending)> {
+    /// `None` unless this is a mark. A backup with a later revision makes the mark void.
+    pub(super) fn mark(&self) -> Option<(Revision, Mark)> {
         let (incarnation, index) = self.tag("deleted")?.split_once('.')?;
         let revision = Revision { incarnation: Incarnation(incarnation.parse().ok()?), index: index.parse().ok()? };
-        Some((revision, self.tag("continued").map_or(Ending::Deleted, |store| Ending::ContinuedIn(store.to_owned()))))
+        let ending = self.tag("continued").map_or(Ending::Deleted, |store| Ending::ContinuedIn(store.to_owned()));
+        Some((revision, Mark { ending, time: self.time.parse().unwrap_or_default() }))
     }
 }
 

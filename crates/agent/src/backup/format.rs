@@ -108,6 +108,9 @@ pub(super) struct Snapshot {
     pub(super) id: String,
     /// The snapshot from which unchanged files were taken.
     pub(super) parent: Option<String>,
+    /// When restic began it, in the format of RFC 3339.
+    #[serde(default)]
+    pub(super) time: String,
     #[serde(default)]
     tags: Vec<String>,
     #[serde(default)]
@@ -165,7 +168,14 @@ mod tests {
     use super::*;
 
     fn read(tags: &str) -> Option<Point> {
-        Snapshot { id: String::new(), parent: None, summary: Value::Null, tags: tags.split(',').map(str::to_owned).collect() }.point()
+        Snapshot {
+            id: String::new(),
+            parent: None,
+            time: String::new(),
+            summary: Value::Null,
+            tags: tags.split(',').map(str::to_owned).collect(),
+        }
+        .point()
     }
 
     proptest! {

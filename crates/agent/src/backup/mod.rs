@@ -17,7 +17,7 @@ mod reading;
 mod inherited;
 mod deletion;
 
-pub use deletion::Ending;
+pub use deletion::{Ending, Mark};
 pub(crate) use format::Declared;
 pub use format::{Contents, Original};
 pub(crate) use hook::{Hook, with_output};

@@ -6,7 +6,7 @@ use prost::Message;
 use roadstead_api::v1;
 use roadstead_core::model::backup::Point;
 
-use super::deletion::Ending;
+use super::deletion::Mark;
 use super::format::{Manifest, Snapshot, backup_tag, parsed};
 use super::job::{Call, Job};
 use super::restic::{Error, NO_REPOSITORY, Repository, WRONG_PASSWORD};
@@ -37,7 +37,7 @@ pub enum Survey {
         /// Whether a snapshot cannot be read, so that a backup or a mark may be missing.
         is_damaged: bool,
         /// The mark that has followed the last backup.
-        ending: Option<Ending>,
+        mark: Option<Mark>,
     },
 }
 
@@ -52,8 +52,8 @@ impl Repository {
         };
         let all: Vec<Snapshot> = serde_json::from_slice(&listed).map_err(Error::from)?;
         let backups: BTreeSet<Point> = all.iter().filter_map(Snapshot::point).collect();
-        let mark = all.iter().filter_map(Snapshot::ending).rfind(|(ended, _)| backups.iter().all(|point| point.revision <= *ended));
-        Ok(Survey::Readable { backups, is_damaged, ending: mark.map(|(_, ending)| ending) })
+        let mark = all.iter().filter_map(Snapshot::mark).rfind(|(ended, _)| backups.iter().all(|point| point.revision <= *ended));
+        Ok(Survey::Readable { backups, is_damaged, mark: mark.map(|(_, mark)| mark) })
     }
 
     /// All backups, newest last.

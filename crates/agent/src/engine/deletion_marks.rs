@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use roadstead_core::model::TenantId;
@@ -20,26 +21,46 @@ use super::intent::ReceivedIntent;
 use crate::backup::{Ending, Repository};
 use crate::interpreter::{Failed, Interpreter};
 
-/// How many marks are written at a time. Each run of restic keeps a core busy for half a second.
-const AT_ONCE: usize = 2;
+/// How many marks are written at a time, for deletions and for changes of the store. Each run of restic keeps a core busy for half a second.
+const AT_ONCE: [usize; 2] = [2, 1];
 /// The attempts cover an outage of the store of about an hour.
 const ATTEMPTS: usize = 30;
 const RETRY_AFTER: Duration = Duration::from_secs(120);
 /// For how long the end of a purge waits for its mark.
 const AWAITED_FOR: Duration = Duration::from_secs(30);
 
+/// The task that writes or removes one mark.
+struct Writing {
+    mark: DeletionMark,
+    task: AbortHandle,
+    began: Instant,
+    /// Whether the last attempt has failed.
+    has_failed: Arc<AtomicBool>,
+}
+
+impl Writing {
+    fn has_failed(&self) -> bool {
+        self.has_failed.load(Ordering::Relaxed)
+    }
+}
+
 pub(super) struct DeletionMarks {
     /// The marks of the intent that are written, or being written.
-    begun: BTreeMap<TenantId, (DeletionMark, AbortHandle, Instant)>,
-    /// The mark for each tenant's repository in use. After a change of the store, the intent has neither its address nor its password.
-    in_use: BTreeMap<TenantId, DeletionMark>,
+    begun: BTreeMap<TenantId, Writing>,
+    /// Likewise, for the repositories that tenants have left for another store.
+    left: BTreeMap<TenantId, Writing>,
     tasks: JoinSet<()>,
-    turns: Arc<Semaphore>,
+    turns: [Arc<Semaphore>; 2],
 }
 
 impl DeletionMarks {
     pub(super) fn new() -> Self {
-        Self { begun: BTreeMap::new(), in_use: BTreeMap::new(), tasks: JoinSet::new(), turns: Arc::new(Semaphore::new(AT_ONCE)) }
+        Self {
+            begun: BTreeMap::new(),
+            left: BTreeMap::new(),
+            tasks: JoinSet::new(),
+            turns: AT_ONCE.map(|turns| Arc::new(Semaphore::new(turns))),
+        }
     }
 
     pub(super) fn follow(&mut self, interpreter: &impl Interpreter, intent: &ReceivedIntent) {
@@ -47,41 +68,40 @@ impl DeletionMarks {
         let Some(key) = intent.key().filter(|_| !intent.is_kept()) else { return };
         let ended = Vec::from_iter(self.begun.extract_if(.., |id, _| !intent.deletion_marks().contains_key(id)));
         // A purged tenant has no intent for backups, and its mark stays.
-        for (id, (mark, writing, _)) in ended.into_iter().filter(|(id, _)| intent.backup_of(*id).is_some()) {
-            writing.abort();
-            self.spawn(interpreter, key, id, mark, None);
+        for (id, writing) in ended.into_iter().filter(|(id, _)| intent.backup_of(*id).is_some()) {
+            writing.task.abort();
+            self.spawn(interpreter, key, id, &writing.mark, None);
         }
         for (id, mark) in intent.deletion_marks() {
             if !self.begun.contains_key(id)
-                && let Some(writing) = self.spawn(interpreter, key, *id, mark.clone(), Some(Ending::Deleted))
+                && let Some(writing) = self.spawn(interpreter, key, *id, mark, Some(Ending::Deleted))
             {
-                self.begun.insert(*id, (mark.clone(), writing, Instant::now()));
+                self.begun.insert(*id, writing);
             }
         }
-        self.follow_stores(interpreter, key, intent);
-    }
-
-    /// The service records the repository in a new store together with its first backup.
-    fn follow_stores(&mut self, interpreter: &impl Interpreter, key: &ClusterKey, intent: &ReceivedIntent) {
-        self.in_use.retain(|id, _| intent.tenants().contains_key(id));
-        for (id, backup) in intent.tenants().keys().filter_map(|id| Some((*id, intent.backup_of(*id)?.1))) {
-            let (record, store) = (&backup.record, &backup.store);
-            let own = record.repository.as_ref().filter(|it| it.store == store.name && record.extras.origin.is_none());
-            let Some((repository, newest)) = own.zip(record.newest.as_ref()) else { continue };
-            if self.in_use.get(&id).is_some_and(|known| (&known.store, &known.repository) == (store, repository)) {
-                continue;
-            }
-            let (revision, may_create) = (backup.revision, record.inherits(newest));
-            let mark = DeletionMark { store: store.clone(), repository: repository.clone(), revision, may_create };
-            if let Some(left) = self.in_use.insert(id, mark).filter(|left| left.store.name != store.name) {
-                self.spawn(interpreter, key, id, DeletionMark { revision, ..left }, Some(Ending::ContinuedIn(store.name.to_string())));
+        // An outage is a usual reason to change the store, so the attempts begin again for as long as the intent has the mark.
+        self.left.retain(|id, writing| {
+            let is_wanted = intent.left_repositories().get(id).is_some_and(|mark| mark.repository.name == writing.mark.repository.name);
+            is_wanted && !(writing.has_failed() && writing.task.is_finished())
+        });
+        for (id, mark) in intent.left_repositories() {
+            if !self.left.contains_key(id)
+                && let Some(store) = &mark.continued_in
+                && let Some(writing) = self.spawn(interpreter, key, *id, mark, Some(Ending::ContinuedIn(store.clone())))
+            {
+                self.left.insert(*id, writing);
             }
         }
     }
 
     /// Whether the end of this tenant's purge should wait. After that, no later agent could write the mark.
     pub(super) fn is_awaited(&self, id: TenantId) -> bool {
-        self.begun.get(&id).is_some_and(|(_, writing, began)| !writing.is_finished() && began.elapsed() < AWAITED_FOR)
+        self.begun.get(&id).is_some_and(|writing| !writing.task.is_finished() && writing.began.elapsed() < AWAITED_FOR)
+    }
+
+    /// The mark of a tenant's earlier repository, if it could not be written.
+    pub(super) fn unwritten(&self, id: TenantId) -> Option<&DeletionMark> {
+        self.left.get(&id).filter(|writing| writing.has_failed()).map(|writing| &writing.mark)
     }
 
     /// Without an `ending`, removes the marks. Returns `None` if this cluster lacks the password.
@@ -90,20 +110,26 @@ impl DeletionMarks {
         interpreter: &impl Interpreter,
         key: &ClusterKey,
         id: TenantId,
-        mark: DeletionMark,
+        mark: &DeletionMark,
         ending: Option<Ending>,
-    ) -> Option<AbortHandle> {
+    ) -> Option<Writing> {
         let password = open_password(key, id, mark.repository.copy_for(key.public())?)?;
-        let (interpreter, turns) = (interpreter.clone(), Arc::clone(&self.turns));
-        Some(self.tasks.spawn(async move {
+        // A lost store has a mark for each of its tenants, which must not take the turns of deletions.
+        let turns = Arc::clone(&self.turns[usize::from(mark.continued_in.is_some())]);
+        let (interpreter, has_failed) = (interpreter.clone(), Arc::new(AtomicBool::new(false)));
+        let (wanted, failed) = (mark.clone(), Arc::clone(&has_failed));
+        let task = self.tasks.spawn(async move {
             for _ in 0..ATTEMPTS {
                 let turn = turns.acquire().await;
-                let Err(error) = write(&interpreter, &mark, password.clone(), ending.as_ref()).await else { return };
+                let result = write(&interpreter, &wanted, password.clone(), ending.as_ref()).await;
+                failed.store(result.is_err(), Ordering::Relaxed);
+                let Err(error) = result else { return };
                 drop(turn);
-                warn!(repository = mark.repository.name, ?ending, %error, "the repository cannot record whether its tenant has left it");
+                warn!(repository = wanted.repository.name, ?ending, %error, "the repository cannot record whether its tenant has left it");
                 tokio::time::sleep(RETRY_AFTER).await;
             }
-        }))
+        });
+        Some(Writing { mark: mark.clone(), task, began: Instant::now(), has_failed })
     }
 }
 

@@ -42,6 +42,8 @@ pub(super) struct ReceivedIntent {
     backups: BTreeMap<TenantId, (BackupIntent, v1::TenantSpec)>,
     /// For the deleted tenants that have backups.
     deletion_marks: BTreeMap<TenantId, DeletionMark>,
+    /// For the tenants that have recently changed their store.
+    left_repositories: BTreeMap<TenantId, DeletionMark>,
     /// Opens the secrets that callers give to tenants; `None` until the key is loaded.
     key: Option<ClusterKey>,
     /// What the agent reports about these secrets; `None` until the key is loaded.
@@ -65,6 +67,7 @@ struct Partial {
     tenants: BTreeMap<TenantId, TenantIntent>,
     backups: BTreeMap<TenantId, v1::BackupIntent>,
     deletion_marks: BTreeMap<TenantId, DeletionMark>,
+    left_repositories: BTreeMap<TenantId, DeletionMark>,
     gone: BTreeSet<TenantId>,
     classes: BTreeSet<ClassKey>,
 }
@@ -119,6 +122,10 @@ impl ReceivedIntent {
 
     pub(super) fn deletion_marks(&self) -> &BTreeMap<TenantId, DeletionMark> {
         &self.deletion_marks
+    }
+
+    pub(super) fn left_repositories(&self) -> &BTreeMap<TenantId, DeletionMark> {
+        &self.left_repositories
     }
 
     /// What a backup keeps of the intent.
@@ -180,7 +187,9 @@ impl ReceivedIntent {
             match intent::intent(tenant) {
                 Ok(intent) => {
                     self.partial.backups.extend(tenant.backup.clone().map(|backup| (intent.id, backup)));
-                    self.partial.deletion_marks.extend(tenant.deletion_mark.as_ref().and_then(deletion_mark).map(|mark| (intent.id, mark)));
+                    let mark = |wire: &Option<v1::DeletionMark>| Some((intent.id, deletion_mark(wire.as_ref()?)?));
+                    self.partial.deletion_marks.extend(mark(&tenant.deletion_mark));
+                    self.partial.left_repositories.extend(mark(&tenant.left_repository));
                     self.partial.tenants.insert(intent.id, intent);
                 }
                 Err(unknown) => {
@@ -234,14 +243,16 @@ impl ReceivedIntent {
 
     /// Creates the new complete intent from the received messages. Returns the tenants whose desired state has changed.
     fn complete(&mut self, generation: Revision) -> BTreeSet<TenantId> {
-        let Partial { tenants, backups, deletion_marks, mut gone, classes } = std::mem::take(&mut self.partial);
+        let Partial { tenants, backups, deletion_marks, left_repositories, mut gone, classes } = std::mem::take(&mut self.partial);
         if std::mem::take(&mut self.is_first) {
             gone.extend(self.tenants.keys().filter(|id| !tenants.contains_key(id)));
         }
         self.backups.retain(|id, _| !gone.contains(id) && !tenants.contains_key(id));
         self.backups.extend(backups.into_iter().filter_map(|(id, wire)| Some((id, (backup_agents::intent(&wire)?, wire.spec?)))));
-        self.deletion_marks.retain(|id, _| !gone.contains(id) && !tenants.contains_key(id));
-        self.deletion_marks.extend(deletion_marks);
+        for (known, received) in [(&mut self.deletion_marks, deletion_marks), (&mut self.left_repositories, left_repositories)] {
+            known.retain(|id, _| !gone.contains(id) && !tenants.contains_key(id));
+            known.extend(received);
+        }
         self.is_kept = false;
         if generation.incarnation > self.generation().incarnation {
             self.forgotten.extend(gone.iter().filter_map(|id| self.tenants.get(id)).filter(|tenant| tenant.intent.sleeps()).cloned());

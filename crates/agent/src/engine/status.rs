@@ -10,6 +10,7 @@ use roadstead_core::model::sleep::SeenSleep;
 use roadstead_core::model::static_volumes::StaticVolumes;
 use roadstead_core::model::{Capacity, ClusterDetails, ClusterEntry, ClusterInfo, GrowthRoom, Revision, Role, TenantId, Timestamp};
 use roadstead_core::reconcile::{Condition, Step, TenantSeen};
+use roadstead_wire::clone::DeletionMark;
 
 use super::backups::Backups;
 use super::deletion_marks::DeletionMarks;
@@ -34,6 +35,8 @@ pub(super) struct TenantStatus<'a> {
     pub(super) class_digest: &'a str,
     /// Why the tenant stays awake although it has an idle time.
     pub(super) sleep_obstacle: Option<&'a str>,
+    /// The mark that the tenant's earlier store still lacks.
+    pub(super) unwritten_mark: Option<&'a DeletionMark>,
 }
 
 pub(super) struct ClusterStatus<'a> {
@@ -177,6 +180,7 @@ impl<'a> Sources<'a> {
                 condition,
                 class_digest: self.intent.class_digest(intent.id),
                 sleep_obstacle: self.sleepers.obstacle(intent.id),
+                unwritten_mark: self.deletion_marks.unwritten(intent.id),
             })
         };
         self.intent.cluster().tenants.iter().filter(|intent| is_known(intent.id)).filter_map(status).collect()

@@ -21,7 +21,7 @@ pub fn time(backup: &v1::Backup) -> String {
 /// `None` if the backup is dated in the future.
 fn known_age(backup: &v1::Backup) -> Option<String> {
     let is_ahead = point(&mut Check::default(), At::Top("backup"), backup).is_some_and(|it| it.is_ahead_of(wall_time()));
-    (!is_ahead).then(|| span(jiff::Timestamp::now().as_second() - backup.time.unwrap_or_default().seconds))
+    (!is_ahead && !backup.misdated).then(|| span(jiff::Timestamp::now().as_second() - backup.time.unwrap_or_default().seconds))
 }
 
 #[must_use]

@@ -11,7 +11,7 @@ use roadstead_documents::quantity::{Span, duration_from_wire};
 use roadstead_documents::tenant::{ClassRef, timestamp_from_wire};
 use roadstead_wire::cluster::orphan_warning;
 
-use super::backup::erase::{erase, kept_backups, warn_of_orphans};
+use super::backup::erase::{erase, kept_backups, warn_if_unmarked, warn_of_orphans};
 use super::deletions::{read_unless_gone, until_released};
 use super::kinds::{Word, connect_for_tenants, named};
 use super::settling::until_settled_as_is;
@@ -130,6 +130,9 @@ impl Delete {
             out(&format!("{}/{name} deleted{dry}\n", kind.lower()));
             if kind == Kind::Tenant {
                 let before = before.unwrap_or_default();
+                if !self.erase {
+                    warn_if_unmarked(&before);
+                }
                 let retain = if self.purge { Ok(None) } else { retention(&client, &before).await };
                 // Of the roles that may delete, only `client` may not read classes, and only `client` may not undelete.
                 released.needs_operator |= retain.as_ref().is_err_and(|failure| failure.exit == Exit::Permission);

@@ -59,6 +59,7 @@ impl<'a> Applier<'a> {
     }
 
     pub(super) fn drop_tenant(&mut self, id: TenantId) {
+        self.remember_orphans(id);
         let before = self.state.remove_tenant(id).map(Arc::new);
         self.follow_planned_move(id, None);
         self.changes.push(Change::Tenant { before, after: None, facts: None });

@@ -1,9 +1,9 @@
 //! Commands about backup stores and backups.
 
 use super::applier::{Applier, CommandResult};
-use crate::model::backup::{BackupCommand, Backups, Erasure, News, RestoreStage, Store};
+use crate::model::backup::{BackupCommand, Backups, Erasure, LeftRepository, News, RestoreStage, Store};
 use crate::model::secret::Sealed;
-use crate::model::{ClusterId, FeatureLevel, Tenant, TenantId};
+use crate::model::{ClusterId, FeatureLevel, Name, Shape, Tenant, TenantId};
 use crate::rules::backup::{check_backup, is_news, key_holders};
 use crate::rules::{find_cluster, find_tenant};
 use crate::state::clusters_of;
@@ -57,6 +57,9 @@ impl Applier<'_> {
         match news {
             News::Repository(new) => {
                 self.remember_repository(id);
+                if let Some(left) = self.left_for(id, &new.store) {
+                    self.state.records.left_repositories.insert(id, left);
+                }
                 let forgets_rollout = self.state.level() >= FeatureLevel::KEPT_BACKUPS;
                 self.change_backups(id, |it| {
                     (it.repository, it.newest, it.extras.verified) = (Some(new), None, None);
@@ -69,7 +72,7 @@ impl Applier<'_> {
                     self.write_instead(id, &point);
                 }
                 self.compare_backup_size(id, &point);
-                self.hold_backdated(id, &point);
+                self.check_date(id, &point);
                 let now = self.time();
                 self.change_backups(id, |backups| {
                     if let Some(work) = backups.extras.rollout.as_mut().filter(|work| point.revision >= work.request) {
@@ -101,6 +104,22 @@ impl Applier<'_> {
                 backups.extras.earlier.truncate(MAX_EARLIER);
             });
         }
+    }
+
+    /// The tenant's present repository, if a recovery could take stale data from it after the change to another store.
+    fn left_for(&self, id: TenantId, next: &Name) -> Option<LeftRepository> {
+        let record =
+            self.state.backups_of(id).filter(|it| it.extras.origin.is_none() && self.state.level() >= FeatureLevel::RETURNING_TENANTS)?;
+        let (repository, newest) = record.repository.clone().zip(record.newest.as_ref())?;
+        Some(LeftRepository {
+            shape: Shape::default(),
+            store: self.state.backup_store(&repository.store)?.spec.clone(),
+            repository,
+            is_unwritten: record.inherits(newest),
+            continued_in: next.clone(),
+            revision: self.revision(),
+            time: self.time(),
+        })
     }
 
     /// Also drops the copies of the clusters that the tenant has left.

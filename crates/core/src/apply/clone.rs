@@ -3,7 +3,7 @@
 use super::applier::{Applier, CommandResult};
 use crate::model::backup::{Backups, Extras, NewTenant, Origin, Point, Repository, RestoreStage, Source};
 use crate::model::secret::StoredSecret;
-use crate::model::{FeatureLevel, Name, Tenant, TenantId};
+use crate::model::{FeatureLevel, Name, TenantId};
 use crate::rules::backup::{check_new_tenant, continuation};
 use crate::rules::find_tenant;
 
@@ -97,10 +97,7 @@ impl Applier<'_> {
         let now = self.state.wall_clock(self.time());
         let is_new_level = self.state.level() >= FeatureLevel::RETURNING_TENANTS;
         let inherits = origin == Origin::Gone && is_new_level;
-        let store = self.state.backups_of(id).and_then(|it| it.repository.as_ref()).map(|it| &it.store);
-        // In another store, the agent begins a repository with a new password.
-        let stays = |tenant: &Tenant| self.state.backup_policy(&tenant.spec).is_none_or(|policy| Some(&policy.store) == store);
-        let heir = self.state.tenant_by_id(id).filter(|tenant| inherits && stays(tenant)).map(|tenant| tenant.spec.name);
+        let heir = self.state.tenant_by_id(id).filter(|_| inherits).map(|tenant| tenant.spec.name);
         self.change_backups(id, |it| {
             let restored = it.newest.as_ref().map_or(now, |point| point.time);
             let continued = |(old, heir): (Repository, Name)| Repository { name: continuation(&old.name, restored, &heir, now), ..old };

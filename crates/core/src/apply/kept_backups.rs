@@ -1,14 +1,16 @@
 //! Lets only an operator's order shorten the life of a tenant's backups, and notices backups that are suddenly almost empty.
 
 use super::applier::Applier;
-use crate::model::backup::{Cause, Keep, Kept, Point};
-use crate::model::{FeatureLevel, Millis, Revision, Tenant, TenantId, TenantSpec};
+use crate::model::backup::{Cause, Keep, Kept, Misdated, Point};
+use crate::model::{FeatureLevel, Millis, Revision, Shape, Tenant, TenantId, TenantSpec, Timestamp};
 use crate::sabotage::{self, Fault};
 
 /// The start of the principals with the role `client`, which may not erase backups.
 const CLIENT: &str = "client:";
 /// A backup that is dated this long before its report counts as one from a wrong clock. A large backup takes hours.
 const REPORTED_WITHIN: Millis = Millis::from_secs(6 * 3600);
+/// A new leader records the lag of replicated time within this time.
+const LAG_RECORDED_WITHIN: Millis = Millis::from_secs(60);
 
 impl Applier<'_> {
     /// Must see every change of a tenant's spec.
@@ -54,18 +56,40 @@ impl Applier<'_> {
         rollout.is_some_and(|it| it.is_undo && !it.state.has_ended() && self.state.member_of(&it.class, tenant.id).is_some())
     }
 
-    /// The backups from a clock that is behind would expire as soon as the clock is corrected. Dates decide for a week at most: after
-    /// that, `keep` counts periods.
-    pub(super) fn hold_backdated(&mut self, id: TenantId, point: &Point) {
-        if self.state.wall_clock(self.time()).since(point.time) > REPORTED_WITHIN {
+    /// Compares the date of a reported backup with the leader's clock.
+    pub(super) fn check_date(&mut self, id: TenantId, point: &Point) {
+        let reported = self.state.wall_clock(self.time());
+        // The backups from a clock that is behind would expire as soon as the clock is corrected. Dates decide for a week at most: after
+        // that, `keep` counts periods.
+        if reported.since(point.time) > REPORTED_WITHIN {
             self.hold_for_a_week(id, point.next_revision());
+        }
+        if point.is_ahead_of(reported) && self.state.level() >= FeatureLevel::KEPT_BACKUPS {
+            self.state.records.misdated_backups.insert(id, Misdated { shape: Shape::default(), dated: point.time, reported });
+        }
+    }
+
+    /// Must follow a change of the lag. `stale` is the time of the wall clock by the earlier lag.
+    pub(super) fn follow_wall_clock(&mut self, stale: Timestamp) {
+        let reported = self.state.wall_clock(self.time());
+        // A long outage looks like a leader whose clock is ahead, and its clusters may have the same wrong time.
+        if reported.since(stale) > REPORTED_WITHIN {
+            self.hold_all(self.revision());
+        }
+        // After an outage, agents report their backups before the leader has recorded the lag.
+        let recent = self.state.records.misdated_backups.iter().filter(|(_, it)| it.reported.0.abs_diff(stale.0) < LAG_RECORDED_WITHIN.0);
+        for (id, known) in Vec::from_iter(recent.map(|(id, known)| (*id, *known))) {
+            self.state.records.misdated_backups.insert(id, Misdated { reported, ..known });
         }
     }
 
     /// A restored service may have forgotten a longer `keep`. The hold gives operators time to apply it again.
     pub(super) fn hold_after_restore(&mut self) {
-        let restored = Revision { incarnation: self.state.incarnation(), index: 0 };
-        Vec::from_iter(self.state.backed_up()).into_iter().for_each(|id| self.hold_for_a_week(id, restored));
+        self.hold_all(Revision { incarnation: self.state.incarnation(), index: 0 });
+    }
+
+    fn hold_all(&mut self, below: Revision) {
+        Vec::from_iter(self.state.backed_up()).into_iter().for_each(|id| self.hold_for_a_week(id, below));
     }
 
     fn hold_for_a_week(&mut self, id: TenantId, below: Revision) {

@@ -1,9 +1,11 @@
 //! Places that a tenant has left without a handover. Their volumes have writes that exist nowhere else, so they become orphans, which their
 //! agents stop and nothing deletes. A restored service finds such places again in the clusters' reports.
 
+use std::collections::BTreeMap;
+
 use super::applier::Applier;
-use crate::model::backup::{LostPlace, RestoreStage};
-use crate::model::{Binding, ClusterId, DataClaim, Epoch, FeatureLevel, ObservedPhase, Phase, Tenant, TenantId};
+use crate::model::backup::{LostPlace, PurgedOrphans, RestoreStage};
+use crate::model::{Binding, ClusterId, DataClaim, Epoch, FeatureLevel, ObservedPhase, Phase, ShardId, Tenant, TenantId};
 use crate::rules::backup::replaces_copy;
 use crate::rules::migration::is_running;
 use crate::state::{State, clusters_of};
@@ -66,6 +68,19 @@ impl Applier<'_> {
     pub(super) fn find_lost_place(&mut self, id: TenantId, cluster: ClusterId, epoch: Epoch) {
         if self.state.level() >= FeatureLevel::SURVIVING_DISKS && !is_lost(self.state, id, cluster, epoch) {
             self.record_lost_place(id, cluster, self.state.lost_places(id).map_or(epoch, |(last, _)| last.max(epoch)));
+        }
+    }
+
+    /// Must precede the removal of a tenant, so that a lost cluster that returns afterwards still stops its orphan.
+    pub(super) fn remember_orphans(&mut self, id: TenantId) {
+        let lost = self.state.lost_places(id).filter(|_| self.state.level() >= FeatureLevel::REPORTED_ORPHANS);
+        let Some(((epoch, _), tenant)) = lost.and_then(|lost| Some((lost, self.state.tenant_by_id(id)?))) else { return };
+        let clusters = self.state.may_have_orphan_of(id).map(|cluster| cluster.id);
+        for cluster in Vec::from_iter(clusters.filter(|cluster| clusters_of(&tenant).all(|own| own != *cluster))) {
+            let mut all = self.state.records.purged_orphans.get(&cluster).map_or_else(BTreeMap::new, |PurgedOrphans::V1(all)| all.clone());
+            let phase = Phase::Bound { binding: Binding { cluster, shard: ShardId(0), epoch }, running: false };
+            all.insert(id, Tenant { phase, old_copies: Vec::new(), ..tenant.clone() });
+            self.state.records.purged_orphans.insert(cluster, PurgedOrphans::V1(all));
         }
     }
 

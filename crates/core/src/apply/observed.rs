@@ -33,6 +33,9 @@ impl Applier<'_> {
         if let Some(info) = &observation.info
             && self.state.info_of(cluster.id) != Some(info)
         {
+            if info.orphans == 0 && self.state.orphan_count(cluster.id) > 0 {
+                self.state.records.purged_orphans.remove(&cluster.id);
+            }
             self.state.records.cluster_infos.insert(cluster.id, info.clone());
             self.changes.push(Change::Cluster { before: Some(cluster.clone()), after: Some(cluster) });
         }

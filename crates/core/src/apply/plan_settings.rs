@@ -32,7 +32,9 @@ impl Applier<'_> {
     }
 
     pub(super) fn record_lag(&mut self, lag: ClockLag) -> CommandResult {
+        let stale = self.state.wall_clock(self.time());
         self.state.records.clock_lag.insert((), lag);
+        self.follow_wall_clock(stale);
         Ok(self.done())
     }
 

@@ -217,7 +217,7 @@ impl FeatureLevel {
     /// A mover's failed connection is a trouble of its own side, not of the other side.
     pub const TYPED_CAUSES: Self = Self(25);
 
-    /// A notice about the orphan of a failover becomes an event of its tenant.
+    /// A notice about the orphan of a failover becomes an event of its tenant. The orphan is also stopped after its tenant was purged.
     pub const REPORTED_ORPHANS: Self = Self(25);
 }
 

@@ -85,6 +85,8 @@ pub fn next(
         }
         // A restored service may have forgotten later backups.
         Some(point) if is_settled && point.revision.incarnation < backup.revision.incarnation => true,
+        // The tenant would return from the backup of its hibernation as a hibernated one.
+        Some(point) if is_settled && point.consistency == Consistency::Stopped && !has_woken => true,
         // The difference also covers a clock that was set back.
         Some(point) => now.0.abs_diff(point.time.0) >= policy.every.0 || is_settled && is_outdated(point, tenant),
     };

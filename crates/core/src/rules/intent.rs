@@ -3,12 +3,12 @@
 use super::migration::old_volumes;
 use super::shared_storage::{reattach_intent, vacated_of, volume_plan};
 use super::{routes, secret, sleep};
-use crate::model::backup::{Restore, RestoreStage};
+use crate::model::backup::{PurgedOrphans, Restore, RestoreStage};
 use crate::model::intent::{ClusterIntent, CopyIntent, Links, Refill, RestoreGuard, TenantIntent, VolumeIntent};
 use crate::model::migration::{OldCopy, Side, Stage};
 use crate::model::secret::SecretsIntent;
 use crate::model::shared_storage::ReattachIntent;
-use crate::model::{ClusterId, Epoch, FeatureLevel, Phase, Revision, Role, Tenant, VolumeSpec, VolumeUid, place_in};
+use crate::model::{ClusterId, Epoch, FeatureLevel, Phase, Revision, Role, Tenant, TenantId, VolumeSpec, VolumeUid, place_in};
 use crate::state::State;
 
 /// The desired state of a tenant in one cluster; `None` if the tenant has no place in the cluster, or if a restore makes that place uncertain.
@@ -188,7 +188,18 @@ pub fn of_superseded(state: &State, tenant: &Tenant, cluster: ClusterId, epoch: 
     // An agent can name any UID, but may read only the tenants that its own cluster has had.
     let is_own_loss = clusters.contains(&state.cluster_by_id(cluster)?.spec.name);
     let is_superseded = is_own_loss && epoch <= lost && place_in(tenant, cluster).is_none() && state.fenced_count() == 0;
-    let mut intent = of_tenant(state, tenant, tenant.phase.binding().filter(|_| is_superseded)?.cluster)?;
+    of_orphan(state, Some(tenant).filter(|_| is_superseded)?, epoch)
+}
+
+/// Like [`of_superseded`], for a tenant that was purged since.
+#[must_use]
+pub fn of_purged_orphan(state: &State, id: TenantId, cluster: ClusterId, epoch: Epoch) -> Option<TenantIntent> {
+    let PurgedOrphans::V1(all) = state.records.purged_orphans.get(&cluster).filter(|_| state.fenced_count() == 0)?;
+    of_orphan(state, all.get(&id).filter(|tenant| tenant.phase.binding().is_some_and(|lost| epoch <= lost.epoch))?, epoch)
+}
+
+fn of_orphan(state: &State, tenant: &Tenant, epoch: Epoch) -> Option<TenantIntent> {
+    let mut intent = of_tenant(state, tenant, tenant.phase.binding()?.cluster)?;
     intent.volumes.iter_mut().for_each(|volume| volume.uid = None);
     Some(TenantIntent {
         epoch,

@@ -1,7 +1,7 @@
 //! Queries about backups.
 
 use super::State;
-use crate::model::backup::{BackupPolicy, Backups, DataUid, Hold, Kept, LostPlace, Origin, Point, Restore, Store};
+use crate::model::backup::{BackupPolicy, Backups, DataUid, Hold, Keep, Kept, LeftRepository, LostPlace, Origin, Point, Restore, Store};
 use crate::model::{Cluster, Epoch, EventKind, Name, TenantId, TenantSpec, Timestamp};
 
 impl State {
@@ -63,6 +63,25 @@ impl State {
     #[must_use]
     pub fn time_for_expiry(&self, own: Timestamp) -> Timestamp {
         own.min(self.wall_clock(self.time()))
+    }
+
+    /// When the placement service learned of a backup that was dated in the future; `None` for other backups.
+    #[must_use]
+    pub fn misdated_at(&self, id: TenantId, point: &Point) -> Option<Timestamp> {
+        let known = self.records.misdated_backups.get(&id)?;
+        (known.dated == point.time && point.is_ahead_of(known.reported)).then_some(known.reported)
+    }
+
+    /// Whether a backup is dated in the future of the wall clock `now`, or was so when it was reported.
+    #[must_use]
+    pub fn is_misdated(&self, id: TenantId, point: &Point, now: Timestamp) -> bool {
+        point.is_ahead_of(now) || self.misdated_at(id, point).is_some()
+    }
+
+    /// The repository that a tenant has left within the last week. No report confirms its mark, so each new agent writes the mark again.
+    #[must_use]
+    pub fn left_repository(&self, id: TenantId) -> Option<&LeftRepository> {
+        self.records.left_repositories.get(&id).filter(|left| self.time().since(left.time) < Keep::WEEK)
     }
 
     /// The hold on a tenant's backups, unless it has ended.

@@ -8,7 +8,7 @@ use super::digest_map::Digested;
 use super::record_map::{AnyMap, Record, RecordMap};
 use crate::codec::{self, CodecError};
 use crate::model::approval::RemovalApproval;
-use crate::model::backup::{Backups, DataUid, Family, Kept, LostPlace, Store};
+use crate::model::backup::{Backups, DataUid, Family, Kept, LeftRepository, LostPlace, Misdated, PurgedOrphans, Store};
 use crate::model::capacity::{
     Account, BilledCurrency, Cloud, DemandHour, FillHistory, Forecast, Hour, Order, OrderNumber, RoomAtHome, Segment,
 };
@@ -235,6 +235,10 @@ records! {
     backups: TenantId => Backups, tag 151, section 151, of [Tenant];
     /// What protects the existing backups of tenants.
     kept_backups: TenantId => Kept, tag 157, section 157, of [Tenant];
+    /// The last backup of each tenant that was dated in the future.
+    misdated_backups: TenantId => Misdated, tag 178, section 178, of [Tenant];
+    /// The last repository that each tenant has left for another store.
+    left_repositories: TenantId => LeftRepository, tag 179, section 179, of [Tenant];
     /// Clones, and tenants that have returned from a store.
     data_uids: TenantId => DataUid, tag 175, section 175, of [Tenant];
     /// Where the data of these tenants began.
@@ -243,6 +247,8 @@ records! {
     family_members: (TenantId, TenantId) => Family, tag 177, section 177, of [];
     /// Orphans from these places or earlier ones are stopped.
     lost_places: TenantId => LostPlace, tag 152, section 152, of [Tenant];
+    /// The orphans whose tenants were purged before their cluster had returned, until the cluster has no orphans left.
+    purged_orphans: ClusterId => PurgedOrphans, tag 180, section 180, of [Cluster];
     /// Tenants that may sleep. Change it only with [`super::State::put_sleep`].
     sleep: TenantId => Sleep, tag 160, section 160, of [Tenant];
     /// How much of the sleepers of each pool was awake.

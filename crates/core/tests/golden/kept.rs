@@ -1,7 +1,8 @@
 //! The part of the golden log about the order and the lives of backups, and about tenants that return. Requires level 25.
 
-use roadstead_core::model::backup::{BackupCommand, BackupPolicy, Keep, NewTenant, News, Point, Source};
-use roadstead_core::model::{Ask, Millis, TenantId, TenantSpec};
+use roadstead_core::model::backup::{BackupCommand, BackupPolicy, Keep, NewTenant, News, Point, Repository, Source, StoreSpec};
+use roadstead_core::model::{Ask, Command, Millis, TenantId, TenantSpec};
+use roadstead_core::rules::intent::of_purged_orphan;
 
 use crate::common::backups::*;
 use crate::common::*;
@@ -28,4 +29,23 @@ pub(super) fn keep_and_return(fleet: &mut Fleet) {
         let spec = TenantSpec { owner: owner("heirs"), ..spec(tenant) };
         fleet.must(ask(BackupCommand::Create(Box::new(NewTenant { source, spec, point: almost_empty.clone() }))));
     }
+
+    let vault = fleet.state.backup_store(&name("vault")).expect("declared").spec.clone();
+    fleet.must(ask(BackupCommand::PutStore { spec: StoreSpec { name: name("next"), ..vault }, expected: None }));
+    let backup = fleet.tenant("kept").spec.backup.map(|policy| Box::new(BackupPolicy { store: name("next"), ..*policy }));
+    fleet.must(Ask::UpdateTenant { spec: Box::new(TenantSpec { backup, ..fleet.tenant("kept").spec }), expected: None });
+    fleet.must(news(fleet, "kept", News::Repository(Repository { store: name("next"), name: "kept.next".to_owned(), copies: Vec::new() })));
+    assert!(fleet.state.left_repository(fleet.tenant("kept").id).is_some());
+}
+
+pub(super) fn purge_a_tenant_with_an_orphan(fleet: &mut Fleet) {
+    fleet.add_cluster(cluster("losing", 5), 1000);
+    add_tenant(fleet, "purged", "losing");
+    let (id, lost) = (fleet.tenant("purged").id, fleet.tenant("purged").phase.binding().expect("placed"));
+    fleet.must(Ask::DeleteCluster { name: name("losing"), forget: true });
+    fleet.must(Ask::PutCluster { spec: Box::new(cluster("losing", 5)), expected: None });
+    let returned = fleet.state.cluster("losing").expect("declared").id;
+    fleet.command(Command::MarkSilent { cluster: returned });
+    fleet.must(Ask::ReleaseTenant { name: name("purged"), purge: true, expected: None });
+    assert!(of_purged_orphan(&fleet.state, id, returned, lost.epoch).is_some());
 }

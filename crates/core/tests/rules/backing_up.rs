@@ -13,12 +13,12 @@ use roadstead_core::model::orphans::OrphansReport;
 use roadstead_core::model::plan::{PlanControl, Purpose};
 use roadstead_core::model::{
     AffinityKind, AffinityTarget, AffinityTerm, Ask, ClusterInfo, Command, Constraints, EventKind, Incarnation, MAX_EVENTS_PER_TENANT,
-    Millis, Observation, ObservedPhase, ObservedTenant, Report, Revision, TenantId, TenantSpec, Timestamp, TopologyKey, TroubleKind,
+    Millis, Observation, ObservedPhase, ObservedTenant, Report, Revision, Role, TenantId, TenantSpec, Timestamp, TopologyKey, TroubleKind,
 };
 use roadstead_core::reconcile::TenantSeen;
 use roadstead_core::reconcile::backup::{expired, failed_stop};
 use roadstead_core::rules::backup::{intent, trouble};
-use roadstead_core::rules::intent::{for_cluster, of_superseded};
+use roadstead_core::rules::intent::{for_cluster, of_purged_orphan, of_superseded};
 use roadstead_core::rules::migration::{OldCopyWait, old_copy_wait};
 
 /// In `c0`, the tenant `a` has a backup, and `bare` has none.
@@ -284,6 +284,19 @@ fn only_an_orphan_from_a_lost_place_is_stopped() {
     }
     assert_eq!(["c1", "c2", "c3"].map(|other| is_stopped(&fleet, other, old.epoch)), [false; 3]);
     assert_eq!([old.epoch, fleet.state.revision()].map(|epoch| is_stopped(&fleet, "c0", epoch)), [true, false]);
+}
+
+#[test]
+fn an_orphan_is_stopped_also_after_its_tenant_was_purged() {
+    let (mut fleet, _) = saved();
+    let (id, old) = (fleet.tenant("a").id, fleet.tenant("a").phase.binding().unwrap());
+    fail_over_with(&mut fleet, PlanControl::Restore { accepts_loss: true });
+    fleet.must(Ask::ReleaseTenant { name: name("a"), purge: true, expected: None });
+    fleet.observe("a", ObservedPhase::Absent);
+    assert!(fleet.state.tenant("a").is_none());
+    let role = |cluster, epoch| of_purged_orphan(&fleet.state, id, id_of(&fleet, cluster), epoch).map(|intent| intent.role);
+    assert_eq!([role("c0", old.epoch), role("c0", fleet.state.revision()), role("c1", old.epoch)], [Some(Role::Stopped), None, None]);
+    fleet.check();
 }
 
 #[test]

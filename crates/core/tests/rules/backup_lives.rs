@@ -5,6 +5,7 @@ use super::restore_fleet::{restore, wanted_in};
 use crate::common::backups::*;
 use crate::common::*;
 use roadstead_core::model::backup::{BackupCommand, BackupIntent, BackupPolicy, Cause, Consistency, Keep, News, Point};
+use roadstead_core::model::plan::PlanRequest;
 use roadstead_core::model::sleep::{Activity, Decided};
 use roadstead_core::model::{Ask, ClassVersion, Millis, ObservedPhase, Outcome, Request, Revision, TenantSpec, Timestamp};
 use roadstead_core::reconcile::backup::{Work, expired, next};
@@ -87,6 +88,44 @@ fn a_date_in_the_future_is_a_trouble_and_expires_nothing_until_the_next_backup()
     report(&mut fleet, &right);
     assert_eq!((record_of(&fleet, "a").newest, is_pinned(&fleet), warning(&fleet)), (Some(right), false, String::new()));
     fleet.check();
+}
+
+#[test]
+fn a_date_stays_doubtful_when_the_wall_clock_reaches_it() {
+    let (mut fleet, first) = saved();
+    let ahead = Point { time: fleet.time.after(Millis(2 * DAY)), ..first.clone() };
+    report(&mut fleet, &ahead);
+    fleet.time = ahead.time;
+    assert!(age(&fleet.state, &fleet.tenant("a"), fleet.time) >= Some(Millis(2 * DAY)));
+    assert!(is_held(&fleet, &first) && warning(&fleet).contains("dated in the future"));
+    fleet.check();
+}
+
+#[test]
+fn a_backup_from_an_outage_of_the_service_is_not_misdated() {
+    for (lag_known_after, is_misdated) in [(2_000, false), (HOUR, true)] {
+        let (mut fleet, first) = saved();
+        let made = Point { time: fleet.time.after(Millis(DAY)), ..first };
+        report(&mut fleet, &made);
+        fleet.time = fleet.time.after(Millis(lag_known_after));
+        let lag = lag_to_record(&fleet.state, fleet.time, fleet.time.after(Millis(DAY))).expect("a lag");
+        fleet.must(Ask::Plan(PlanRequest::RecordLag(lag)));
+        assert_eq!(fleet.state.misdated_at(fleet.tenant("a").id, &made).is_some(), is_misdated);
+    }
+}
+
+#[test]
+fn a_leap_of_the_leaders_clock_holds_the_backups_for_a_week_of_replicated_time() {
+    for (leap, holds) in [(HOUR, false), (20 * DAY, true)] {
+        let (mut fleet, first) = saved();
+        let lag = lag_to_record(&fleet.state, fleet.time, fleet.time.after(Millis(leap))).expect("a lag");
+        fleet.must(Ask::Plan(PlanRequest::RecordLag(lag)));
+        assert_eq!(is_held(&fleet, &first), holds);
+        fleet.time = fleet.time.after(Millis(8 * DAY));
+        let later = point(fleet.state.revision(), fleet.state.wall_clock(fleet.time));
+        report(&mut fleet, &later);
+        assert!(!is_held(&fleet, &first));
+    }
 }
 
 #[test]
@@ -180,6 +219,18 @@ fn an_almost_empty_backup_is_a_warning_until_it_grows_or_a_request_confirms_it()
         warning(&fleet).contains("almost empty")
     });
     assert_eq!(warns, [false, true, true, false, true, false]);
+}
+
+#[test]
+fn a_backup_follows_the_end_of_a_hibernation_but_not_that_of_a_sleep() {
+    let (mut fleet, first) = saved();
+    let newest = Point { consistency: Consistency::Stopped, ..first };
+    report(&mut fleet, &newest);
+    let (wanted, backup) = (wanted_in(&fleet, "c0").unwrap(), intent_of(&fleet));
+    let seen = TenantSeen { namespace: NamespaceSeen::Ours(wanted.epoch), ..TenantSeen::default() };
+    let step = Step { actions: Vec::new(), condition: Condition::Running };
+    let work = [false, true].map(|has_slept| next(&wanted, &backup, (Some(&newest), has_slept), (&seen, &step), fleet.time));
+    assert_eq!(work, [Some(Work::BackUp(Cause::Scheduled, Consistency::Live)), None]);
 }
 
 #[test]

@@ -3,10 +3,12 @@
 use super::plan_fleet::*;
 use crate::common::backups::*;
 use crate::common::*;
-use roadstead_core::model::backup::{BackupCommand, Consistency, NewTenant, News, Point, RestoreStage, Source};
+use roadstead_core::model::backup::{
+    BackupCommand, BackupPolicy, Consistency, NewTenant, News, Point, Repository, RestoreStage, Source, StoreSpec,
+};
 use roadstead_core::model::plan::{PlanControl, Purpose};
 use roadstead_core::model::spare::{Per, Spares};
-use roadstead_core::model::{Ask, ClassVersion, Command, Incarnation, Millis, Revision, TenantId};
+use roadstead_core::model::{Ask, ClassVersion, Command, Incarnation, Millis, Revision, TenantId, TenantSpec};
 use roadstead_core::rules::backup::gaps;
 use roadstead_core::rules::intent::of_tenant;
 
@@ -128,6 +130,31 @@ fn a_returned_tenant_writes_to_a_repository_of_its_own_whose_backups_outrank_the
     let made = point(fleet.state.revision(), fleet.time);
     fleet.must(news(&fleet, "back", News::Made(own, made.clone())));
     assert_eq!(record_of(&fleet, "back").newest, Some(made));
+}
+
+#[test]
+fn the_first_backup_in_another_store_leaves_a_repository_to_mark_for_a_week() {
+    let mut fleet = fleet_with_template("");
+    let vault = fleet.state.backup_store(&name("vault")).expect("declared").spec.clone();
+    fleet.must(ask(BackupCommand::PutStore { spec: StoreSpec { name: name("next"), ..vault }, expected: None }));
+    let policy = BackupPolicy { store: name("next"), ..fleet.state.backup_policy(&fleet.tenant("other").spec).expect("a policy").clone() };
+    fleet.must(from_store(&fleet, "back", "named"));
+    for (tenant, has_returned) in [("back", true), ("other", false)] {
+        let spec = Box::new(TenantSpec { backup: Some(Box::new(policy.clone())), ..fleet.tenant(tenant).spec });
+        fleet.must(Ask::UpdateTenant { spec, expected: None });
+        if has_returned {
+            write(&mut fleet, tenant);
+        }
+        let (id, old) = (fleet.tenant(tenant).id, record_of(&fleet, tenant).repository.expect("the old backups stay in use"));
+        assert!(old.name.starts_with(tenant) && fleet.state.left_repository(id).is_none(), "{old:?}");
+        fleet.must(news(&fleet, tenant, News::Repository(Repository { store: name("next"), name: "new".to_owned(), copies: Vec::new() })));
+        let left = fleet.state.left_repository(id).expect("a repository to mark");
+        assert_eq!((&left.repository, left.is_unwritten, left.continued_in.as_str()), (&old, has_returned, "next"));
+    }
+    fleet.check();
+    fleet.time = fleet.time.after(Millis::from_secs(7 * 24 * 3600));
+    fleet.must(ask(BackupCommand::Request(name("other"))));
+    assert!(fleet.state.left_repository(fleet.tenant("other").id).is_none());
 }
 
 #[test]

@@ -7,7 +7,7 @@ use roadstead_api::v1::backup_service_server::BackupService;
 use roadstead_core::model::backup::BackupCommand;
 use roadstead_core::model::{Ask, Retry};
 use roadstead_core::rules::backup::{Counted, gaps, oldest};
-use roadstead_wire::backup::{password, point, put_store, wall_time, wire_store};
+use roadstead_wire::backup::{check_date, password, point, put_store, wall_time, wire_store};
 use roadstead_wire::check::{At, Check};
 use roadstead_wire::clone::new_tenant;
 use roadstead_wire::errors::ApiError;
@@ -17,7 +17,7 @@ use tonic::{Code, Request, Response, Status};
 use uuid::Uuid;
 
 use super::change::ChangeCall;
-use super::class_checks::{check_values, why_values_differ};
+use super::class_checks::{check_values, lost_protection, why_values_differ};
 use super::context::Context;
 use super::dry_run::commit_or_try;
 use super::new_tenants;
@@ -98,7 +98,9 @@ impl BackupService for Backups {
             v1::TenantIntent { uid: tenant.id.to_string(), backup: wire_backup_intent(&state, tenant.id, cluster), ..Default::default() };
         let question = v1::DiffQuestion { id: Uuid::new_v4().to_string(), tenant: Some(intent), list_backups: true, ..Default::default() };
         let answer = self.context.handle.ask_agent(cluster, question).await.map_err(|why| failed("AGENT_SILENT", &why.to_string()))?;
-        Ok(Response::new(answer.backups.ok_or_else(|| failed("AGENT_REFUSES", &answer.error))?))
+        let mut listed = answer.backups.ok_or_else(|| failed("AGENT_REFUSES", &answer.error))?;
+        listed.backups.iter_mut().for_each(|backup| check_date(&state, tenant.id, backup));
+        Ok(Response::new(listed))
     }
 
     async fn restore_tenant(&self, request: Request<v1::RestoreTenantRequest>) -> Result<Response<v1::RestoreTenantResponse>, Status> {
@@ -110,15 +112,16 @@ impl BackupService for Backups {
         let state = self.context.state(true).await?;
         let tenant =
             call.access.find_tenant(&state, &name).ok().filter(|it| state.restore_of(it.id).is_none_or(|open| open.point != point));
-        if let Some(why) = tenant.and_then(|tenant| why_values_differ(&state, &tenant.spec, &point)) {
+        if let Some(why) = tenant.as_ref().and_then(|tenant| why_values_differ(&state, &tenant.spec, &point)) {
             let next = "change its values first; if both versions accept none, hibernate it, and apply it with the backup's version";
             return Err(
                 ApiError::new(Code::FailedPrecondition, "VALUES_DIFFER", format!("tenant {name} could not start: {why}; {next}")).into()
             );
         }
+        let warnings = Vec::from_iter(tenant.and_then(|tenant| lost_protection(&state, &tenant.spec, &point)));
         let restore = if call.message.i_know { BackupCommand::ForceRestore } else { BackupCommand::Restore };
         let checked = (retry, ask(restore(name, point)));
-        Ok(Response::new(v1::RestoreTenantResponse { revision: self.change(&call.access, checked, call.message.dry_run).await? }))
+        Ok(Response::new(v1::RestoreTenantResponse { revision: self.change(&call.access, checked, call.message.dry_run).await?, warnings }))
     }
 
     async fn abort_restore(&self, request: Request<v1::AbortRestoreRequest>) -> Result<Response<v1::AbortRestoreResponse>, Status> {
@@ -152,8 +155,7 @@ impl BackupService for Backups {
     async fn try_recovery(&self, request: Request<v1::TryRecoveryRequest>) -> Result<Response<v1::TryRecoveryResponse>, Status> {
         let principal = Access::of_request(&request)?.caller().principal.clone();
         let (state, message) = (self.context.state(true).await?, request.into_inner());
-        let obstacles = self.context.heavy(move || new_tenants::try_recovery(&state, &principal, &message)).await?;
-        Ok(Response::new(v1::TryRecoveryResponse { obstacles }))
+        Ok(Response::new(self.context.heavy(move || new_tenants::try_recovery(&state, &principal, &message)).await?))
     }
 
     async fn unlock_backups(&self, request: Request<v1::UnlockBackupsRequest>) -> Result<Response<v1::UnlockBackupsResponse>, Status> {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use roadstead_api::v1;
 use roadstead_class::{Class, Finding, Schema};
 use roadstead_core::model::backup::Point;
-use roadstead_core::model::{ClassVersion, FeatureLevel, Kind, TenantSpec};
+use roadstead_core::model::{ClassVersion, FeatureLevel, Kind, Name, TenantSpec};
 use roadstead_core::state::State;
 use roadstead_wire::errors::{ApiError, Violation};
 use roadstead_wire::identity::Role;
@@ -118,6 +118,18 @@ pub(super) fn why_values_differ(state: &State, spec: &TenantSpec, point: &Point)
     let earlier = Some(TenantSpec { class, version, ..spec.clone() }).filter(|earlier| earlier != spec)?;
     let refusal = check_values_with(&schema_in(state, &earlier).ok()?, &earlier).err()?;
     Some(format!("the backup's class {}@{} refuses {}", earlier.class, earlier.version, refusal.message()))
+}
+
+/// Warns if the class version of a backup may lack a setting with which the present version protects something outside of the cluster.
+pub(super) fn lost_protection(state: &State, spec: &TenantSpec, point: &Point) -> Option<String> {
+    let (class, version) = Some(&point.class).filter(|(class, version)| (class, version) != (&spec.class, &spec.version))?;
+    let parsed = |class: &Name, version| Class::parse(state.class(class.as_str(), version)?).ok();
+    let resource = parsed(class, version)?.unprotected_after(&parsed(&spec.class, &spec.version)?)?;
+    Some(format!(
+        "{class}@{version} does not declare {resource} harmless, so a purge may delete what that stands for, and the tenant may not move: \
+         give it {}@{} again afterwards",
+        spec.class, spec.version
+    ))
 }
 
 async fn read_schema(context: &Context, spec: &TenantSpec) -> Result<Arc<Schema>, ApiError> {

@@ -7,13 +7,13 @@ use roadstead_class::Class;
 use roadstead_core::model::backup::{Consistency, Point};
 use roadstead_core::model::migration::OldCopy;
 use roadstead_core::model::plan::Plan;
-use roadstead_core::model::{ClusterId, HAVE_BACKUPS, Name, Tenant, TenantSpec};
+use roadstead_core::model::{ClusterId, HAVE_BACKUPS, Tenant, TenantId, TenantSpec, Timestamp};
 use roadstead_core::reconcile::backup::RESTORES_AT_ONCE;
 use roadstead_core::rules::orphan_named;
 use roadstead_core::state::State;
 use roadstead_wire::backup::wall_time;
 
-use super::class_checks::why_values_differ;
+use super::class_checks::{lost_protection, why_values_differ};
 
 /// The assumed time for a restore's volumes and pods, in seconds.
 const PREPARATION_S: u64 = 30;
@@ -30,8 +30,12 @@ pub(super) fn add(state: &State, plan: &mut Plan) {
         let turns = turns.entry(planned.target).or_default();
         turns.sort_unstable();
         turns[0] += PREPARATION_S + point.bytes / (RATE_MB * 1_000_000);
-        planned.why +=
-            &format!(", {} min old, {}; back in about {} min", minutes_since(state, point), size(point.bytes), turns[0].div_ceil(60));
+        planned.why += &format!(
+            ", {} min old, {}; back in about {} min",
+            minutes_since(state, planned.id, point),
+            size(point.bytes),
+            turns[0].div_ceil(60)
+        );
     }
     plan.notes.extend(turns.into_values().flatten().max().map(|seconds| {
         format!("the restores take about {} min, if each needs {PREPARATION_S} s and then reaches {RATE_MB} MB/s", seconds.div_ceil(60))
@@ -72,8 +76,13 @@ fn size(bytes: u64) -> String {
     format!("{}{name}", bytes / unit)
 }
 
-fn minutes_since(state: &State, point: &Point) -> u64 {
-    state.time_for_ages(wall_time()).since(point.time).0 / 60_000
+/// The latest time at which a backup can have been made.
+fn made_by(state: &State, id: TenantId, point: &Point) -> Timestamp {
+    state.misdated_at(id, point).unwrap_or(point.time)
+}
+
+fn minutes_since(state: &State, id: TenantId, point: &Point) -> u64 {
+    state.time_for_ages(wall_time()).since(made_by(state, id, point)).0 / 60_000
 }
 
 /// Sums up what `--restore` would lose.
@@ -81,68 +90,62 @@ fn notes_on_backups(state: &State, plan: &Plan) -> Vec<String> {
     let Some(lost) = plan.subject().filter(|_| plan.purpose.is_failover()) else { return Vec::new() };
     let tenants =
         state.tenants_of_cluster(lost.id).filter(|it| it.phase.binding().is_some_and(|it| it.cluster == lost.id) && !it.phase.is_deleted());
-    let points: Vec<_> = tenants.filter_map(|tenant| Some((state.recovery_point(tenant.id)?, tenant.spec.name))).collect();
-    let oldest = points.iter().min_by_key(|(point, _)| point.time).map(|(point, name)| {
-        let (count, minutes) = (points.len(), minutes_since(state, point));
-        format!("{HAVE_BACKUPS}: {count}; the oldest, of {name}, is {minutes} min old")
+    let points: Vec<_> = tenants.filter_map(|tenant| Some((state.recovery_point(tenant.id)?, tenant))).collect();
+    let oldest = points.iter().min_by_key(|(point, tenant)| made_by(state, tenant.id, point)).map(|(point, tenant)| {
+        let (count, minutes) = (points.len(), minutes_since(state, tenant.id, point));
+        format!("{HAVE_BACKUPS}: {count}; the oldest, of {}, is {minutes} min old", tenant.spec.name)
     });
     let live = points.iter().filter(|(point, _)| point.consistency == Consistency::Live && point.bytes > 0).count();
     let live = (live > 0)
         .then(|| format!("backups of files that may have changed while they were read: {live}; check their databases afterwards"));
-    let may_be_newer = |it: Tenant| state.migration_of(it.id).is_some() || it.old_copies.iter().any(OldCopy::shares_disks);
-    let moving = points.iter().find(|(_, name)| state.tenant(name.as_str()).is_some_and(may_be_newer));
-    let moving = moving.map(|(_, name)| {
+    let may_be_newer = |it: &Tenant| state.migration_of(it.id).is_some() || it.old_copies.iter().any(OldCopy::shares_disks);
+    let moving = points.iter().find(|(_, tenant)| may_be_newer(tenant)).map(|(_, tenant)| {
         format!(
-            "moving tenants such as {name} may have a newer copy than their backup; a copy that --restore overwrites is saved as `Replaced`"
+            "moving tenants such as {} may have a newer copy than their backup; a copy that --restore overwrites is saved as `Replaced`",
+            tenant.spec.name
         )
     });
-    let mut changed = points.iter().filter(|(point, name)| {
-        let secrets = state.tenant(name.as_str()).and_then(|tenant| state.secrets_of(tenant.id));
-        secrets.is_some_and(|secrets| secrets.given.values().any(|secret| secret.version > point.revision))
+    let mut changed = points.iter().filter(|(point, tenant)| {
+        state.secrets_of(tenant.id).is_some_and(|secrets| secrets.given.values().any(|secret| secret.version > point.revision))
     });
-    let changed = changed.next().map(|(_, name)| {
-        format!(
-            "tenants with a given secret that is newer than their backup: {}, such as {name}; set it again afterwards",
-            changed.count() + 1
-        )
+    let changed = changed.next().map(|(_, tenant)| {
+        let (count, name) = (changed.count() + 1, &tenant.spec.name);
+        format!("tenants with a given secret that is newer than their backup: {count}, such as {name}; set it again afterwards")
     });
-    let has_failed = |name: &str| {
-        let record = state.tenant(name).and_then(|tenant| state.backups_of(tenant.id));
-        record.is_some_and(|it| it.failure.is_some() || it.failed_verification().is_some())
-    };
-    let mut failed = points.iter().filter(|(_, name)| has_failed(name.as_str()));
-    let failed = failed.next().map(|(_, name)| {
+    let has_failed = |id| state.backups_of(id).is_some_and(|it| it.failure.is_some() || it.failed_verification().is_some());
+    let mut failed = points.iter().filter(|(_, tenant)| has_failed(tenant.id));
+    let failed = failed.next().map(|(_, tenant)| {
         let risk = "check their repositories first, because a restore that has begun cannot be aborted";
-        format!("tenants whose last backup or trial restore has failed: {}, such as {name}; {risk}", failed.count() + 1)
+        format!("tenants whose last backup or trial restore has failed: {}, such as {}; {risk}", failed.count() + 1, tenant.spec.name)
     });
-    let twice = points.iter().find_map(|(_, name)| {
+    let twice = points.iter().find_map(|(_, Tenant { spec: TenantSpec { name, .. }, .. })| {
         let (namespace, cluster) = orphan_named(state, name.as_str())?;
         Some(format!(
             "a later tenant with the name {name} may run as the orphan {namespace} in {cluster}: --restore starts the earlier one"
         ))
     });
-    let spec_of = |name: &Name| state.tenant(name.as_str()).map(|tenant| tenant.spec);
-    let ended = points.iter().find(|(_, name)| spec_of(name).is_some_and(|spec| state.backup_policy(&spec).is_none()));
-    let ended = ended.map(|(point, name)| {
-        format!(
-            "tenants such as {name} no longer have `backup`: --restore brings their last backup, which is {} min old",
-            minutes_since(state, point)
-        )
+    let ended = points.iter().find(|(_, tenant)| state.backup_policy(&tenant.spec).is_none()).map(|(point, tenant)| {
+        let (name, minutes) = (&tenant.spec.name, minutes_since(state, tenant.id, point));
+        format!("tenants such as {name} no longer have `backup`: --restore brings their last backup, which is {minutes} min old")
     });
-    let earlier = points.iter().find(|(point, name)| spec_of(name).is_some_and(|spec| (spec.class, spec.version) != point.class));
-    let earlier = earlier.map(|(Point { class: (class, version), .. }, name)| {
-        format!("tenants such as {name} return to the class version of their backup, {class}@{version}")
+    let earlier = points.iter().find(|(point, Tenant { spec, .. })| (&spec.class, &spec.version) != (&point.class.0, &point.class.1));
+    let earlier = earlier.map(|(Point { class: (class, version), .. }, tenant)| {
+        format!("tenants such as {} return to the class version of their backup, {class}@{version}", tenant.spec.name)
     });
-    let unfit = points.iter().find_map(|(point, name)| {
+    let unprotected = points.iter().find_map(|(point, Tenant { spec, .. })| {
+        Some(format!("for tenants such as {}, {}", spec.name, lost_protection(state, spec, point)?))
+    });
+    let unfit = points.iter().find_map(|(point, Tenant { spec, .. })| {
         let (class, version) = &point.class;
         let why = match state.class(class.as_str(), version) {
-            Some(_) => why_values_differ(state, &spec_of(name)?, point)?,
+            Some(_) => why_values_differ(state, spec, point)?,
             None => format!("the backup's class {class}@{version} was deleted"),
         };
-        Some(format!("tenants such as {name} stay stopped until you correct this: {why}"))
+        Some(format!("tenants such as {} stay stopped until you correct this: {why}", spec.name))
     });
-    let ahead = points.iter().find(|(point, _)| point.is_ahead_of(state.time_for_ages(wall_time()))).map(|(_, name)| {
-        format!("tenants such as {name} have a backup that is dated in the future: it may be much older than this plan says")
+    let now = state.time_for_ages(wall_time());
+    let ahead = points.iter().find(|(point, tenant)| state.is_misdated(tenant.id, point, now)).map(|(_, tenant)| {
+        format!("tenants such as {} have a backup that is dated in the future: it may be much older than this plan says", tenant.spec.name)
     });
-    [oldest, ahead, live, moving, changed, failed, twice, ended, earlier, unfit].into_iter().flatten().collect()
+    [oldest, ahead, live, moving, changed, failed, twice, ended, earlier, unprotected, unfit].into_iter().flatten().collect()
 }

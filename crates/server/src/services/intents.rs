@@ -16,7 +16,7 @@ use roadstead_core::model::{ClusterId, Name, Revision, TenantId};
 use roadstead_core::rules::intent;
 use roadstead_core::state::State;
 use roadstead_wire::class;
-use roadstead_wire::clone::wire_deletion_mark;
+use roadstead_wire::clone::{wire_deletion_mark, wire_left_repository};
 use roadstead_wire::errors::{ApiError, RETRY_SOON};
 use roadstead_wire::intent::wire_intent;
 use roadstead_wire::tenant::wire_backup_intent;
@@ -167,7 +167,8 @@ impl Intents {
     /// Adds the intent of a tenant, unless an equal intent was sent last. Also adds the tenant's class version if it was not sent yet.
     fn add(&mut self, parts: &mut Parts, state: &State, wanted: &TenantIntent) {
         let (backup, deletion_mark) = (wire_backup_intent(state, wanted.id, self.cluster), wire_deletion_mark(state, wanted.id));
-        let wire = v1::TenantIntent { backup, deletion_mark, ..wire_intent(wanted) };
+        let wire =
+            v1::TenantIntent { backup, deletion_mark, left_repository: wire_left_repository(state, wanted.id), ..wire_intent(wanted) };
         let hash = hash_of(&wire.encode_to_vec());
         if self.sent.insert(wanted.id, hash) == Some(hash) {
             return;

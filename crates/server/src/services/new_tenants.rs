@@ -83,7 +83,7 @@ pub(super) fn try_recovery(
     state: &State,
     principal: &Principal,
     request: &v1::TryRecoveryRequest,
-) -> Result<Vec<v1::RecoveryObstacle>, ApiError> {
+) -> Result<v1::TryRecoveryResponse, ApiError> {
     let mut copy = StateCopy::new(state);
     let submit = |copy: &mut StateCopy, ask: Ask| copy.submit(principal, ask).map(drop).map_err(|rejection| refused(state, &rejection));
     for wire in &request.stores {
@@ -97,13 +97,17 @@ pub(super) fn try_recovery(
         refused_classes
             .extend(put.err().map(|error| ((&wire.name, &wire.version), format!("the class of its backup: {}", error.message()))));
     }
-    let mut refusals = Vec::new();
+    let (mut refusals, mut warnings) = (Vec::new(), Vec::new());
     for tenants in request.tenants.chunks(PLACED_TOGETHER) {
         for wire in tenants {
             let of_class = wire.backup.as_ref().and_then(|backup| refused_classes.get(&(&backup.class, &backup.version))).cloned();
             refusals.push(of_class.or_else(|| {
                 let new = Check::all(|check| new_tenant(check, wire, state.level()));
-                let created = new.and_then(|new| submit(&mut copy, Ask::Backup(Box::new(BackupCommand::Create(Box::new(new))))));
+                let created = new.and_then(|mut new| {
+                    let texts = prepare(&copy.state, wire, &mut new).into_iter();
+                    warnings.extend(texts.map(|text| v1::RecoveryWarning { tenant: wire.tenant.clone(), text }));
+                    submit(&mut copy, Ask::Backup(Box::new(BackupCommand::Create(Box::new(new)))))
+                });
                 created.err().map(|error| error.message().to_owned())
             }));
         }
@@ -114,7 +118,7 @@ pub(super) fn try_recovery(
             || Some(wire_in(&copy.state, &copy.state.tenant(&wire.tenant).filter(|it| it.phase.binding().is_none())?).status?.reason);
         Some(v1::RecoveryObstacle { tenant: wire.tenant.clone(), refused: refusal.is_some(), why: refusal.or_else(waits)? })
     };
-    Ok(request.tenants.iter().zip(refusals).filter_map(obstacle).collect())
+    Ok(v1::TryRecoveryResponse { obstacles: request.tenants.iter().zip(refusals).filter_map(obstacle).collect(), warnings })
 }
 
 #[cfg(test)]

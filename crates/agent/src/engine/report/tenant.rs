@@ -256,7 +256,14 @@ fn trouble(status: &TenantStatus<'_>, cluster: &str, accepted: Option<&Trouble>,
     let trouble = match &status.condition {
         Condition::Running => {
             let stays_awake = || status.sleep_obstacle.map(|why| format!("it cannot sleep: {why}"));
-            restart.or_else(|| status.seen.warning.clone().or_else(stays_awake).map(|why| (TroubleKind::Warning, why)))
+            let unmarked = || {
+                let store = &status.unwritten_mark?.store.name;
+                Some(format!(
+                    "store/{store} cannot record that the tenant has left it, so a recovery from that store would bring stale data: make \
+                     the store reachable, or never recover from it"
+                ))
+            };
+            restart.or_else(|| status.seen.warning.clone().or_else(stays_awake).or_else(unmarked).map(|why| (TroubleKind::Warning, why)))
         }
         // Only a blocked source puts a migration in trouble. Before the switch, that kind would abort the move.
         Condition::Stopped | Condition::Progressing(_) if let Some(why) = &status.seen.intrusion => {

@@ -1,4 +1,4 @@
-//! Lists the folders of a store, which restic cannot do. Addresses and variables are those of restic.
+//! Lists the folders and files of a store, which restic cannot do. Addresses and variables are those of restic.
 
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
@@ -11,12 +11,26 @@ use crate::failure::Failure;
 
 /// How often a failed request is repeated. A person waits for the answer.
 const RETRIES: usize = 2;
+/// The folder of a repository with one file for each snapshot.
+const SNAPSHOTS: &str = "snapshots";
 const BY_HAND: &str = "or list the store's folders with the provider's own program, and add their names to this command";
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 type Variables<'a> = &'a (dyn Fn(&str) -> Option<String> + Sync);
 
-pub(super) async fn folders(location: &str) -> Result<Vec<String>, Failure> {
+/// Whether a folder exists, and has no snapshots. The creation of a repository leaves such a folder if it is interrupted.
+pub(super) async fn is_unused(location: &str) -> bool {
+    match entries(location).await {
+        Ok(names) if names.iter().any(|name| name == SNAPSHOTS) => {
+            entries(&format!("{location}/{SNAPSHOTS}")).await.is_ok_and(|names| names.is_empty())
+        }
+        // A bucket has no empty folders.
+        Ok(names) => !names.is_empty() || location.starts_with('/'),
+        Err(_) => false,
+    }
+}
+
+pub(super) async fn entries(location: &str) -> Result<Vec<String>, Failure> {
     let failed = |why: String| Failure::failed(format!("cannot list {location}: {why}"));
     if location.starts_with('/') {
         let entries = std::fs::read_dir(location).and_then(Iterator::collect::<Result<Vec<_>, _>>).map_err(|it| failed(it.to_string()))?;
@@ -50,7 +64,13 @@ impl Bucket<'_> {
             _ => return Err("write an absolute folder, s3:HOST/BUCKET, gs:BUCKET:/ or azure:CONTAINER:/".into()),
         };
         let listed = store.list_with_delimiter(Some(&Path::parse(folder)?)).await?;
-        Ok(listed.common_prefixes.iter().filter_map(Path::filename).map(str::to_owned).collect())
+        Ok(listed
+            .common_prefixes
+            .iter()
+            .chain(listed.objects.iter().map(|file| &file.location))
+            .filter_map(Path::filename)
+            .map(str::to_owned)
+            .collect())
     }
 
     /// Also returns the folder in the bucket.
@@ -148,6 +168,17 @@ mod tests {
         }
         assert!(in_bucket(&format!("s3:{url}/other"), &variable).await.unwrap_err().to_string().contains("no such bucket"));
         server.abort();
+    }
+
+    #[tokio::test]
+    async fn a_folder_is_unused_only_if_it_exists_and_has_no_snapshot() {
+        let store = tempfile::tempdir().unwrap();
+        let (folder, snapshots) = (store.path().join("a.1").display().to_string(), store.path().join("a.1").join(SNAPSHOTS));
+        assert!(!is_unused(&folder).await);
+        std::fs::create_dir_all(&snapshots).unwrap();
+        assert!(is_unused(&folder).await);
+        std::fs::write(snapshots.join("1"), "").unwrap();
+        assert!(!is_unused(&folder).await);
     }
 
     #[tokio::test]

@@ -106,3 +106,17 @@ pub(in crate::verbs) fn warn_of_orphans(tenant: &v1::Tenant) {
         );
     }
 }
+
+/// Only an agent that has the repository's password can mark it.
+pub(in crate::verbs) fn warn_if_unmarked(tenant: &v1::Tenant) {
+    let v1::BackupStatus { store, repository, newest, origin, locked_out, .. } = status_of(tenant);
+    let is_placed = tenant.status.as_ref().is_some_and(|status| status.binding.is_some());
+    // The repository of an unfinished clone is that of its original.
+    let is_unmarked = origin.map_or_else(|| newest.is_some() && (!is_placed || !locked_out.is_empty()), |uid| uid.is_empty());
+    if is_unmarked {
+        print_note!(
+            "warning: no agent can record the deletion of tenant/{} in store/{store}, so `restore --from` would bring it back from {repository}",
+            tenant.name
+        );
+    }
+}

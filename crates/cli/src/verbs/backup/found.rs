@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use roadstead_agent::backup::{Ending, Repository, Saved, Survey};
+use roadstead_agent::backup::{Ending, Mark, Repository, Saved, Survey};
 use roadstead_agent::interpreter::Failed;
 use roadstead_api::v1;
 use roadstead_core::model::backup::Point;
@@ -11,6 +11,7 @@ use roadstead_seal::repository::recover;
 use roadstead_wire::backup::wire_point;
 use roadstead_wire::values::wire_timestamp;
 
+use super::bucket;
 use super::keys::Keys;
 use super::restoring::{began, last_at};
 use crate::failure::{Exit, Failure};
@@ -29,6 +30,10 @@ pub(super) struct Found {
     /// If a restore has followed the last backup, which may so have data that was given up: the times of the last backups.
     doubtful: Option<Vec<String>>,
     ending: Option<Ending>,
+    /// When the mark of `ending` was written.
+    ended: (i64, i32),
+    /// Whether the backup has exactly the wanted time. After a wrong clock, nothing else identifies a backup.
+    is_exact: bool,
     pub(super) backup: v1::Backup,
     pub(super) saved: Saved,
 }
@@ -37,6 +42,11 @@ impl Found {
     /// Whether the tenant of this repository has returned from `earlier`, directly or not. No clock affects this.
     fn continues(&self, earlier: &Self) -> bool {
         self.saved.inherited.contains(&earlier.repository)
+    }
+
+    /// Whether the tenant of this repository returned from `original` before that was marked.
+    fn ran_beside(&self, original: &Self) -> bool {
+        self.continues(original) && start_of(&self.repository) < original.ended
     }
 
     /// Whether this repository got no backup after `later` had begun to continue it.
@@ -70,18 +80,23 @@ impl Read {
                 let location = format!("{}/{name}", spec.location.trim_end_matches('/'));
                 let repository = Repository::of_environment(location.clone(), recover(name, key).unwrap_or_default());
                 let error = match repository.survey().await {
-                    Ok(Survey::Readable { backups, is_damaged, ending }) => {
-                        choose(store, name, repository, &backups, ending.clone(), at).await.map(|found| {
+                    Ok(Survey::Readable { backups, is_damaged, mark }) => {
+                        choose(store, name, repository, &backups, mark.clone(), at).await.map(|found| {
                             if is_damaged {
                                 print_note!("warning: {location} has a damaged snapshot, which may be its last backup: run `restic check`");
                             }
-                            read.empty.extend(found.is_none().then(|| (name.clone(), ending)));
+                            read.empty.extend(found.is_none().then(|| (name.clone(), mark.map(|it| it.ending))));
                             read.found.extend(found);
                             is_read = true;
                         })
                     }
                     Ok(Survey::Erased) => {
                         is_erased = true;
+                        Ok(())
+                    }
+                    Ok(Survey::Missing) if bucket::is_unused(&location).await => {
+                        read.empty.push((name.clone(), None));
+                        is_read = true;
                         Ok(())
                     }
                     Ok(Survey::Missing) => Err(Failed::Refused("there is no such repository".to_owned())),
@@ -94,11 +109,6 @@ impl Read {
                     .hint("restic needs the store's credentials in the environment; to do without this repository, name only the others"));
             }
             read.erased.extend((!is_read).then(|| name.clone()));
-        }
-        // After a wrong clock, only its exact time identifies a backup.
-        let is_exact = |it: &Found| at.is_some_and(|at| began(&it.backup) == (at.as_second(), at.subsec_nanosecond()));
-        if read.found.iter().any(is_exact) {
-            read.found.retain(is_exact);
         }
         Ok(read)
     }
@@ -117,27 +127,48 @@ impl Read {
         };
         let names = BTreeSet::from_iter(self.found.iter().filter(|it| is_continued(it)).map(|it| it.repository.clone()));
         let continued = self.found.extract_if(.., |it| names.contains(&it.repository)).max_by_key(|it| it.saved.inherited.len());
+        let rehearsed = self.found.iter().find(|it| self.is_last_return(it) && marked.iter().any(|original| it.ran_beside(original)));
+        let rehearsed = rehearsed.map(|it| it.repository.clone());
         let has_changed_store = marked.iter().any(|it| matches!(it.ending, Some(Ending::ContinuedIn(_))));
         left_out.extend(marked.into_iter().filter_map(|it| Some((it.repository, why_ended(&it.ending?)))));
         left_out.extend(self.empty.drain(..).map(|(name, _)| (name, "it has no such backup".to_owned())));
+        if let Some(repository) = rehearsed {
+            let why = "it began while its original still ran, and the original is left out";
+            return Err(needs_decision(&repository, why, "if it is not from a rehearsal"));
+        }
         let Some(Found { repository, .. }) = continued else { return Ok(()) };
         let why = "its tenant has returned from it, and the later repository is left out";
         if self.found.is_empty() && !has_changed_store {
-            return Err(Failure::failed(format!("{repository} needs a decision: {why}")).hint(format!(
-                "if that return was a rehearsal, run `roadstead restore {repository} --from STORE --recovery-key FILE`; otherwise \
-                 this repository is not needed"
-            )));
+            return Err(needs_decision(&repository, why, "if that return was a rehearsal"));
         }
         left_out.push((repository, format!("{why} too")));
         Ok(())
     }
 
-    pub(super) fn latest(self, name: &str) -> Result<Found, Failure> {
-        match self.erased.first() {
-            Some(erased) => Err(Failure::failed(format!("cannot read {erased}: {ERASED}")).hint("to do without it, name only the others")),
-            None => latest(name, self.found),
-        }
+    fn is_last_return(&self, found: &Found) -> bool {
+        !self.found.iter().any(|later| later.continues(found))
     }
+
+    pub(super) fn latest(mut self, name: &str) -> Result<Found, Failure> {
+        if let Some(erased) = self.erased.first() {
+            return Err(Failure::failed(format!("cannot read {erased}: {ERASED}")).hint("to do without it, name only the others"));
+        }
+        for (repository, ending) in &self.empty {
+            if let Some(ending @ Ending::ContinuedIn(_)) = ending {
+                print_note!("warning: tenant/{name} has returned to {repository}, and {}", why_ended(ending));
+            }
+        }
+        if self.found.iter().any(|it| it.is_exact) {
+            self.found.retain(|it| it.is_exact);
+        }
+        latest(name, self.found)
+    }
+}
+
+fn needs_decision(repository: &str, why: &str, condition: &str) -> Failure {
+    Failure::failed(format!("{repository} needs a decision: {why}")).hint(format!(
+        "{condition}, run `roadstead restore {repository} --from STORE --recovery-key FILE`; otherwise this repository is not needed"
+    ))
 }
 
 /// Whether one of `all` has gone on from the last backup of `earlier`.
@@ -157,13 +188,15 @@ async fn choose(
     name: &str,
     repository: Repository,
     points: &BTreeSet<Point>,
-    ending: Option<Ending>,
+    mark: Option<Mark>,
     at: Option<jiff::Timestamp>,
 ) -> Result<Option<Found>, Failed> {
     let all = Vec::from_iter(points.iter().map(wire_point));
     let Some(backup) = last_at(&all, at.unwrap_or(jiff::Timestamp::MAX)) else { return Ok(None) };
     let Some(point) = points.iter().find(|point| wire_point(point) == backup) else { return Ok(None) };
     let last_times = || all.iter().rev().take(LISTED).map(|it| format!("{} ({:?})", time(it), it.cause())).collect();
+    let parts = |time: jiff::Timestamp| (time.as_second(), time.subsec_nanosecond());
+    let (ending, ended) = mark.map(|it| (it.ending, parts(it.time))).unzip();
     Ok(Some(Found {
         store: store.to_owned(),
         repository: name.to_owned(),
@@ -171,6 +204,8 @@ async fn choose(
         doubtful: (at.is_none() && points.last() != Some(point)).then(last_times),
         // At the wanted time, the tenant may not have left this store yet.
         ending: ending.filter(|it| *it == Ending::Deleted || at.is_none() || points.last() == Some(point)),
+        ended: ended.unwrap_or_default(),
+        is_exact: at.is_some_and(|at| began(&backup) == parts(at)),
         saved: repository.saved(point).await?,
         backup,
     }))
@@ -233,6 +268,8 @@ mod tests {
             since: (first, 0),
             doubtful: None,
             ending: None,
+            ended: (0, 0),
+            is_exact: false,
             backup,
             saved,
         }
@@ -284,5 +321,8 @@ mod tests {
         assert_eq!(kept(vec![first(5)], &["a.6000.key"]), None, "this may have been a rehearsal");
         assert_eq!(kept(vec![first(9), deleted("a.6000.key")], &[]), Some((vec!["a.key".to_owned()], 1)), "a rehearsal was deleted");
         assert_eq!(kept(vec![first(5), deleted("a.other")], &[]), Some((vec!["a.key".to_owned()], 1)));
+        let returned = |ended| kept(vec![Found { ended: (ended, 0), ..deleted("a.key") }, written("a.9000.key", 9, 10)], &[]);
+        assert_eq!(returned(8), Some((vec!["a.9000.key".to_owned()], 1)), "a purged tenant was brought back");
+        assert_eq!(returned(11), None, "the customer was deleted after a rehearsal");
     }
 }

@@ -16,6 +16,7 @@ use super::forecast::forecast;
 use super::found::{Found, Read};
 use super::hostnames::leave_to_last_owners;
 use super::keys::Keys;
+use super::other_stores::OtherStores;
 use super::recovery::Recovery;
 use super::restoring::warn_if_live;
 use super::{bucket, status_of};
@@ -79,7 +80,7 @@ impl Gone<'_> {
         for (name, hostname) in leave_to_last_owners(&mut work.new.tenants, &living, self.new_name.is_some()) {
             print_note!("warning: tenant/{name} returns without the hostname {hostname}, which has passed to another tenant");
         }
-        let obstacles = forecast(self.client, &work.new).await?;
+        let obstacles = forecast(self.client, &work.new, dry_run).await?;
         for (name, obstacle) in obstacles.iter().filter(|(_, obstacle)| !obstacle.refused) {
             print_note!("warning: tenant/{name} can get no place: {}", obstacle.why);
         }
@@ -121,7 +122,7 @@ impl Gone<'_> {
             |folder: &String| tenant_of_repository(folder).is_some_and(|it| names.is_empty() || names.iter().any(|name| name == it));
         let mut all = names.to_vec();
         for (_, store, _) in self.keys.stores().filter(|_| names.is_empty() || names.iter().any(|name| !name.contains('.'))) {
-            match bucket::folders(&store.location).await {
+            match bucket::entries(&store.location).await {
                 Ok(folders) => all.extend(folders.into_iter().filter(is_wanted)),
                 Err(failure) if self.from.is_some() => return Err(failure),
                 Err(failure) => print_note!("note: {}", failure.message),
@@ -141,9 +142,14 @@ impl Gone<'_> {
 
     async fn read(&self, names: &[String]) -> Result<Work, Failure> {
         let wanted = self.repositories(names).await?;
+        let others = &OtherStores::list(&self.keys).await;
         let choose = |(saved_name, repositories): (String, BTreeSet<String>)| async move {
             let (name, mut left_out) = (self.new_name.unwrap_or(&saved_name).to_owned(), Vec::new());
-            (self.choose(&name, &repositories, &mut left_out).await, name, left_out)
+            let choice = match self.choose(&name, &repositories, &mut left_out).await {
+                Ok(Choice::Create(found)) if self.at.is_none() => others.check_latest(&found).await.map(|()| Choice::Create(found)),
+                other => other,
+            };
+            (choice, name, left_out)
         };
         let (mut work, mut chosen) = (Work::default(), stream::iter(wanted).map(choose).buffered(AT_ONCE));
         while let Some((choice, name, left_out)) = chosen.next().await {
@@ -204,7 +210,7 @@ impl Gone<'_> {
             return Err(Failure::failed(format!("the backup is of {saved}, but tenant/{name} now belongs to {present}")).hint(rename));
         }
         let is_own = status_of(&existing).repository == found.repository;
-        let failure = Failure::failed(format!("tenant/{name} exists, and stays as it is")).hint(rename);
+        let failure = Failure::failed(format!("tenant/{name} exists, and stays as it is, without {}", phrase(&found.backup))).hint(rename);
         Err(if is_own { failure.hint("to replace its data, restore it without --recovery-key") } else { failure })
     }
 
@@ -273,7 +279,7 @@ impl Gone<'_> {
             match create(request).await {
                 Ok(warnings) => {
                     self.report.text(&format!("tenant/{name} of {owner} created from {}{dry}\n", phrase(&backup)));
-                    warnings.iter().for_each(|warning| print_note!("warning: tenant/{name}: {warning}"));
+                    warnings.iter().filter(|_| !dry_run).for_each(|warning| print_note!("warning: tenant/{name}: {warning}"));
                     warn_if_live(name, &backup);
                     work.begun(name.clone(), &backup)?;
                 }

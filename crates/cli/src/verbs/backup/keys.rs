@@ -139,6 +139,11 @@ impl Keys {
         Ok(())
     }
 
+    /// The same keys, for the stores that [`Self::limit_to`] has left out.
+    pub(super) fn of_hidden(&self) -> Self {
+        Self { keys: self.keys.clone(), stores: self.hidden.clone(), hidden: Vec::new() }
+    }
+
     /// The store without a name, with the name, credentials and residency that a backup has recorded. It replaces no other store.
     pub(super) fn undeclared_like(&self, saved: v1::BackupStore) -> Option<v1::BackupStore> {
         let v1::BackupStoreSpec { location, recovery_key, .. } = self.stores.iter().find(|store| store.name.is_empty())?.spec.clone()?;

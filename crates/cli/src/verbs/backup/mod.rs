@@ -10,6 +10,7 @@ pub(super) mod recovery;
 mod bucket_client;
 mod bucket;
 mod found;
+mod other_stores;
 mod hostnames;
 mod forecast;
 mod gone;

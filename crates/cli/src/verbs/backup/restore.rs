@@ -14,6 +14,7 @@ use crate::connection::Connection;
 use crate::failure::{Exit, Failure};
 use crate::output::backups::{document, phrase, time};
 use crate::output::flags::Report;
+use crate::output::print_note;
 use crate::verbs::moves::move_to;
 use crate::verbs::settling::until_settled;
 use crate::verbs::waiting::{WAIT_FLAGS, WaitFlags, Waiting};
@@ -123,10 +124,11 @@ impl Restore {
             dry_run,
             i_know: self.i_know,
         };
-        send!(client, &format!("restore tenant/{name}"), backup, restore_tenant, request)?;
+        let warnings = send!(client, &format!("restore tenant/{name}"), backup, restore_tenant, request)?.warnings;
         let (verb, dry) = (if dry_run { "would get" } else { "gets" }, if self.dry_run { " (dry run)" } else { "" });
         let v1::Backup { class, version, .. } = &backup;
         self.report.text(&format!("tenant/{name} {verb} {} with {class}@{version}, in place of all later writes{dry}\n", phrase(&backup)));
+        warnings.iter().for_each(|warning| print_note!("warning: tenant/{name}: {warning}"));
         warn_if_live(name, &backup);
         warn_of_newer_copy(&tenant, &backup);
         if dry_run && !self.dry_run {

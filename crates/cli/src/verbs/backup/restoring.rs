@@ -105,7 +105,7 @@ pub(super) async fn follow(client: &Client, name: &str, backup: &v1::Backup, wai
     loop {
         let tenant = client.tenant(name, false).await?;
         let status = status_of(&tenant);
-        let restore = status.restore.filter(|it| it.backup.as_ref() == Some(backup));
+        let restore = status.restore.filter(|it| it.backup.as_ref().and_then(rank) == rank(backup));
         let restore = restore.ok_or_else(|| Failure::failed(format!("another request has replaced the restore of tenant/{name}")))?;
         check(name, &restore)?;
         let v1::TenantStatus { binding, trouble, .. } = tenant.status.unwrap_or_default();
@@ -118,8 +118,10 @@ pub(super) async fn follow(client: &Client, name: &str, backup: &v1::Backup, wai
             Stage::Save if let Some(stop) = trouble.as_ref().filter(|it| TroubleCause::of(&it.why) == Some(TroubleCause::Stopping)) => {
                 &stop.why
             }
+            Stage::Save | Stage::Write if let Some(block) = trouble.as_ref().filter(|it| it.kind() == v1::trouble::Kind::Blocked) => {
+                &block.why
+            }
             Stage::Save => "stopping the tenant, and saving its present data",
-            Stage::Write if let Some(block) = trouble.as_ref().filter(|it| it.kind() == v1::trouble::Kind::Blocked) => &block.why,
             Stage::Write | Stage::Aborted | Stage::Unspecified => "writing the backup",
         };
         if std::mem::replace(&mut printed, state.to_owned()) != state {

@@ -1,9 +1,11 @@
 //! The records of verifications, erasures, clones and failovers. Requires [`FeatureLevel::RECOVERY`](crate::model::FeatureLevel::RECOVERY).
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use super::Point;
-use crate::model::{Epoch, Name, Revision, TenantId, Timestamp};
+use crate::model::{Epoch, Name, Revision, Tenant, TenantId, Timestamp};
 
 /// The UID of the tenant that began the data which another tenant has now. Requires
 /// [`FeatureLevel::RETURNING_TENANTS`](crate::model::FeatureLevel::RETURNING_TENANTS).
@@ -80,4 +82,11 @@ pub enum LostPlace {
     V1(Epoch),
     /// Also the clusters that have lost the tenant, the last one first.
     V2(Epoch, Vec<Name>),
+}
+
+/// The purged tenants that a lost cluster may still run, each as bound to its lost place. Requires
+/// [`FeatureLevel::REPORTED_ORPHANS`](crate::model::FeatureLevel::REPORTED_ORPHANS).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum PurgedOrphans {
+    V1(BTreeMap<TenantId, Tenant>),
 }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::BackupPolicy;
+use super::{BackupPolicy, Repository, StoreSpec};
 use crate::model::{Name, Principal, Revision, Shape, Timestamp};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,6 +24,30 @@ pub struct Hold {
     pub below: Revision,
     /// In replicated time, so that no cluster's clock ends the hold.
     pub until: Timestamp,
+}
+
+/// A tenant's last backup that was dated in the future. Its date stays wrong when the wall clock reaches it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Misdated {
+    pub(crate) shape: Shape,
+    pub(crate) dated: Timestamp,
+    /// When the placement service learned of the backup, by the leader's wall clock.
+    pub(crate) reported: Timestamp,
+}
+
+/// The repository that a change of the store has left behind. The agent marks it, so that no recovery takes its stale data.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LeftRepository {
+    pub shape: Shape,
+    /// A copy, because an operator may delete the store before the mark is written.
+    pub store: StoreSpec,
+    pub repository: Repository,
+    /// Whether the tenant has made no backup there since its return from the store, so that the repository may not exist.
+    pub is_unwritten: bool,
+    pub continued_in: Name,
+    /// The entry that recorded the first backup in the other store, and its replicated time.
+    pub revision: Revision,
+    pub time: Timestamp,
 }
 
 impl Kept {

@@ -28,10 +28,12 @@ pub fn intent(state: &State, tenant: &Tenant, cluster: ClusterId) -> Option<Back
     let cloned = state.unfinished_clones(tenant.id).filter_map(|clone| state.recovery_point(clone));
     let held = state.backup_hold(tenant.id).map(|hold| hold.below);
     record.pinned_below = cloned.map(Point::next_revision).chain(held).fold(record.pinned_below, Ord::max);
+    let misdated_at = record.newest.as_ref().and_then(|point| state.misdated_at(tenant.id, point));
     record.restore.take_if(|_| !tenant.is_served_by(cluster));
     record.extras.erasure.take_if(|_| !tenant.is_served_by(cluster));
     let has_counters = state.level() >= FeatureLevel::KEPT_BACKUPS;
-    Some(BackupIntent { record, store, policy: policy.cloned(), revision, locked_out: locked_out(state, tenant), has_counters })
+    let intent = BackupIntent { record, store, policy: policy.cloned(), revision, locked_out: locked_out(state, tenant), has_counters };
+    Some(misdated_at.into_iter().fold(intent, BackupIntent::checked_at))
 }
 
 fn revision(state: &State, tenant: &Tenant, record: &Backups) -> Revision {
@@ -96,7 +98,7 @@ pub fn age(state: &State, tenant: &Tenant, now: Timestamp) -> Option<Millis> {
         return Some(Millis(0));
     }
     // A date in the future proves nothing.
-    let made = record.newest.as_ref().filter(|point| !point.is_ahead_of(now)).map_or(record.since, |point| point.time);
+    let made = record.newest.as_ref().filter(|point| !state.is_misdated(tenant.id, point, now)).map_or(record.since, |point| point.time);
     let is_of_last_sleep = stopped.and(slept).is_some_and(|slept| made.after(SLEEP_RECORDED_WITHIN) >= state.wall_clock(slept.time));
     let writes_since = woke.filter(|_| is_of_last_sleep).map(|woke| state.wall_clock(woke.time));
     Some(now.since(made.max(writes_since.unwrap_or_default())))
@@ -143,7 +145,7 @@ fn warning(state: &State, tenant: &Tenant, record: &Backups, every: Millis, now:
         _ if record.extras.erasure.is_some() => ERASED.to_owned(),
         Some((_, why)) => format!("its backup has failed: {why}"),
         None if let Some(failed) = record.failed_verification() => format!("the trial restore of its backup has failed: {}", failed.error),
-        None if newest.is_some_and(|point| point.is_ahead_of(now)) => {
+        None if newest.is_some_and(|point| state.is_misdated(tenant.id, point, now)) => {
             "its newest backup is dated in the future, so no backup expires: correct the clock of its cluster, and run `roadstead backup`"
                 .to_owned()
         }
