@@ -133,9 +133,13 @@ impl TenantWork<'_> {
         if owners.is_empty() {
             return Ok(());
         }
-        // Most updates drop a built-in object. Another controller's broken kind must not hold all of them up.
-        let is_lenient = !owners.iter().any(|(id, _)| may_reach_outside(&id.api_version, &id.kind));
-        let objects = self.custom_resources(is_lenient.then(|| Instant::now() + CHECK_WITHIN)).await?;
+        let objects = if owners.iter().any(|(id, _)| may_reach_outside(&id.api_version, &id.kind)) {
+            self.custom_resources(None).await?
+        } else {
+            // Most updates drop a built-in object. A kind that cannot be listed must not hold all of them up.
+            let listing = Listing { writer: self.writer, namespace: &self.namespace, is_required: &|_| false };
+            listing.custom_resources(Some(Instant::now() + CHECK_WITHIN)).await?
+        };
         let at_risk = undeclared(&objects);
         let above = owners_above(self.writer, &self.namespace, &objects, &at_risk).await?;
         let found = owners.into_iter().map(|(_, live)| live.uid.clone()).filter(|uid| above.contains(&**uid));
