@@ -10,6 +10,9 @@ const REPORT_EVERY: Millis = Millis::from_secs(5);
 #[derive(Debug, Default)]
 pub(super) struct SleepReports {
     accepted: BTreeMap<TenantId, SeenSleep>,
+    /// Tenants that have woken since the service knew them as asleep. The service must learn of each waking, even if the tenant sleeps
+    /// again by the next report, because a tenant that has run proves its cluster.
+    woken: BTreeMap<TenantId, SeenSleep>,
     sent: Vec<SeenSleep>,
     sent_at: Timestamp,
 }
@@ -19,7 +22,14 @@ impl SleepReports {
     /// sleep, without which orders are refused.
     pub(super) fn news(&mut self, present: &[SeenSleep], now: Timestamp) -> Vec<SeenSleep> {
         self.accepted.retain(|id, _| present.binary_search_by_key(id, |seen| seen.id).is_ok());
-        let news = present.iter().filter(|seen| self.accepted.get(&seen.id) != Some(seen));
+        let is_known_asleep = |seen: &SeenSleep| {
+            self.accepted.get(&seen.id).is_some_and(|known| known.activity == Activity::Asleep && known.epoch == seen.epoch)
+        };
+        self.woken.retain(|_, seen| is_known_asleep(seen));
+        self.woken
+            .extend(present.iter().filter(|seen| seen.activity != Activity::Asleep && is_known_asleep(seen)).map(|seen| (seen.id, *seen)));
+        let unreported = present.iter().map(|seen| self.woken.get(&seen.id).filter(|woken| woken.epoch == seen.epoch).unwrap_or(seen));
+        let news = unreported.filter(|seen| self.accepted.get(&seen.id) != Some(seen));
         let answers = |seen: &SeenSleep| self.accepted.get(&seen.id).map(|known| known.answered).unwrap_or_default() != seen.answered;
         let may_sleep = |seen: Option<&SeenSleep>| seen.is_some_and(|seen| seen.activity != Activity::CannotSleep);
         let is_urgent = |seen: &SeenSleep| answers(seen) || may_sleep(Some(seen)) && !may_sleep(self.accepted.get(&seen.id));
@@ -35,5 +45,42 @@ impl SleepReports {
 
     pub(super) fn repeat(&mut self) {
         self.accepted.clear();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use roadstead_core::model::sleep::{Activity, SeenSleep};
+    use roadstead_core::model::{Epoch, Revision, TenantId, Timestamp};
+
+    use super::SleepReports;
+
+    /// What is sent, and accepted, if the one tenant has this activity in this second.
+    fn report(reports: &mut SleepReports, second: u64, epoch: u64, activity: Activity) -> Vec<Activity> {
+        let seen =
+            SeenSleep { id: TenantId(1), epoch: Epoch { index: epoch, ..Epoch::default() }, activity, answered: Revision::default() };
+        let sent = reports.news(&[seen], Timestamp(second * 1000));
+        reports.accepted();
+        sent.iter().map(|seen| seen.activity).collect()
+    }
+
+    #[test]
+    fn a_waking_is_reported_although_the_tenant_sleeps_again_before_the_next_report() {
+        let mut reports = SleepReports::default();
+        assert_eq!(report(&mut reports, 100, 1, Activity::Asleep), [Activity::Asleep]);
+        assert_eq!(report(&mut reports, 101, 1, Activity::Awake), []);
+        assert_eq!(report(&mut reports, 104, 1, Activity::Asleep), []);
+        assert_eq!(report(&mut reports, 105, 1, Activity::Asleep), [Activity::Awake]);
+        assert_eq!(report(&mut reports, 110, 1, Activity::Asleep), [Activity::Asleep]);
+        assert_eq!(report(&mut reports, 115, 1, Activity::Asleep), []);
+    }
+
+    #[test]
+    fn a_waking_in_an_earlier_epoch_is_not_reported() {
+        let mut reports = SleepReports::default();
+        report(&mut reports, 100, 1, Activity::Asleep);
+        report(&mut reports, 101, 1, Activity::Awake);
+        assert_eq!(report(&mut reports, 105, 2, Activity::Asleep), [Activity::Asleep]);
+        assert_eq!(report(&mut reports, 110, 2, Activity::Asleep), []);
     }
 }
