@@ -53,6 +53,46 @@ pub struct State {
     pub unchecked: bool,
 }
 
+// The compiler takes a tenth of a second to derive these traits through the persistent maps, and does so again for each async function that
+// can reach a state. Without these lines, the server takes twice as long to build.
+#[allow(unsafe_code, reason = "`State::has_only_shareable_fields` proves it")]
+// SAFETY: all fields are `Send`.
+unsafe impl Send for State {}
+#[allow(unsafe_code, reason = "`State::has_only_shareable_fields` proves it")]
+// SAFETY: all fields are `Sync`.
+unsafe impl Sync for State {}
+
+impl State {
+    /// Compiles only if it names every field, and each of them is `Send` and `Sync`.
+    #[expect(dead_code, reason = "only the compiler reads it")]
+    fn has_only_shareable_fields(self) -> impl Send + Sync {
+        let Self {
+            revision,
+            time,
+            level,
+            next_tenant,
+            next_cluster,
+            tenants,
+            clusters,
+            cluster_ids,
+            generations,
+            pools,
+            classes,
+            policy,
+            requests,
+            principals,
+            records,
+            ledger,
+            sleepers,
+            fenced,
+            #[cfg(feature = "sabotage")]
+                unchecked: _,
+        } = self;
+        let maps = (tenants, clusters, cluster_ids, generations, pools, classes, requests, principals, records, ledger, sleepers);
+        (maps, revision, time, level, next_tenant, next_cluster, policy, fenced)
+    }
+}
+
 impl Default for State {
     fn default() -> Self {
         Self {
