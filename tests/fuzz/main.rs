@@ -19,9 +19,10 @@ static PARSER: LazyLock<fn(&[u8])> = LazyLock::new(|| match std::env::var("FUZZ_
     Ok("expressions") => expressions,
     Ok("documents") => documents,
     Ok("secrets") => secrets,
+    Ok("targets") => targets,
     Ok("trace") => trace,
     Ok("websocket") => websocket,
-    _ => panic!("set FUZZ_PARSER to frames, expressions, documents, secrets, trace or websocket"),
+    _ => panic!("set FUZZ_PARSER to frames, expressions, documents, secrets, targets, trace or websocket"),
 });
 
 #[cfg(feature = "libfuzzer")]
@@ -48,6 +49,11 @@ fn secrets(bytes: &[u8]) {
     let options =
         Options { name: None, version: "1".to_owned(), expose: None, max_replicas: 1, allow_privileged: false, chart, previous: None };
     assert!(import(&[rendering(&text)], &options).err().is_none_or(|problems| !problems.is_empty()), "a refusal names a problem");
+}
+
+fn targets(bytes: &[u8]) {
+    let whole = roadstead_gate::escape_targets(bytes, bytes.len());
+    assert!([1, 7].iter().all(|piece| roadstead_gate::escape_targets(bytes, *piece) == whole), "the sizes of packets change nothing");
 }
 
 fn trace(bytes: &[u8]) {

@@ -18,6 +18,8 @@ pub(crate) enum Parser {
     Documents,
     /// The texts of Secrets, in which an import looks for passwords.
     Secrets,
+    /// The requests of HTTP/1.1, in which a gate looks for targets.
+    Targets,
     /// The CSV files that `simulate --trace` reads.
     Trace,
     /// The frames of a WebSocket, which a gate closes between two of them.
@@ -31,6 +33,7 @@ pub(crate) fn run(parser: Parser, minutes: u32) -> Result<bool> {
         Parser::Expressions => ("expressions", Some("-dict=tests/fuzz/expressions.dict")),
         Parser::Documents => ("documents", Some("examples")),
         Parser::Secrets => ("secrets", Some("tests/fuzz/secrets")),
+        Parser::Targets => ("targets", Some("tests/fuzz/targets")),
         Parser::Trace => ("trace", Some("examples/history")),
         Parser::Websocket => ("websocket", None),
     };

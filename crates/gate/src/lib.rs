@@ -4,8 +4,8 @@
 //! protocol of the request, HTTP/1.1 or HTTP/2. It knows nothing of placement, agents or Kubernetes.
 //!
 //! Modules in reading order: `usage` (which requests wake a sleeper), `order` (what an agent asks of a gate in a pod), `ages` and `flight` (requests that have reached a backend),
-//! `held` (the requests that wait), `trust` and `entry` (another cluster as the backend), `link` (the same for open ports), `upstream`
-//! (connections to a backend), `gate` (passes and holds), `drain` (before a stop), `body` and `tunnel` (answers, and how the endless ones
+//! `held` (the requests that wait), `trust` and `entry` (another cluster as the backend), `link` (the same for open ports), `targets`
+//! and `upload` (requests as their clients have sent them), `upstream` (connections to a backend), `gate` (passes and holds), `drain` (before a stop), `body` and `tunnel` (answers, and how the endless ones
 //! end), `proxy` (one request), `early` (a cheaper hold), `server`, `splice` and `ports` (connections that are not HTTP), `pod`.
 //! The gate that sleepers share: `sites` (its messages), `site` (one tenant), `shared`.
 
@@ -17,6 +17,8 @@ mod held;
 mod trust;
 mod entry;
 mod link;
+mod targets;
+mod upload;
 mod upstream;
 mod gate;
 mod drain;
@@ -43,5 +45,6 @@ pub use pod::Pod;
 pub use server::{forward, serve};
 pub use shared::SharedPod;
 pub use sites::{Site, SitePort, Traffic, Update, Usage};
+pub use targets::escape_targets;
 pub use tunnel::copy_websocket_frames;
 pub use usage::{Ignored, Sleep};

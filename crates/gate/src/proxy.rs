@@ -16,6 +16,7 @@ use crate::body::{Passed, Stream};
 use crate::entry::{self, OwnAnswer, PROBE_PATH, PROBED};
 use crate::gate::Gate;
 use crate::tunnel;
+use crate::upload::Upload;
 use crate::upstream::{Backend, Failure};
 use crate::usage::Visit;
 
@@ -42,9 +43,9 @@ const UNANSWERED: OwnAnswer = (StatusCode::BAD_GATEWAY, "This site has not answe
 pub(crate) type Answer = Response<Either<Passed, Full<Bytes>>>;
 
 /// Answers a request that has reached no backend. Its body is read first, because many clients read no answer before they have sent it all.
-pub(crate) async fn refuse(mut request: Request<Incoming>, answer: OwnAnswer) -> Answer {
+pub(crate) async fn refuse(mut request: Request<impl Body<Data = Bytes, Error = hyper::Error> + Unpin>, answer: OwnAnswer) -> Answer {
     let awaits_answer = request.headers().contains_key(EXPECT);
-    let discard = async { while let Some(Ok(_)) = request.frame().await {} };
+    let discard = async { while let Some(Ok(_)) = request.body_mut().frame().await {} };
     own_answer(answer, !awaits_answer && tokio::time::timeout(DISCARD_WITHIN, discard).await.is_ok())
 }
 
@@ -85,6 +86,7 @@ pub(crate) async fn proxy(gate: Gate, mut request: Request<Incoming>, mut deadli
     *request.version_mut() = version;
     remove_hop_headers(request.headers_mut());
     let upgrade = request.headers().contains_key(UPGRADE).then(|| hyper::upgrade::on(&mut request));
+    let (mut request, waits) = Upload::of(request);
     let (mut response, lease, flight) = loop {
         // Checked for each attempt: a gate may learn only from a refused connection that its tenant has not finished waking.
         match gate.visit(&request) {
@@ -130,7 +132,12 @@ pub(crate) async fn proxy(gate: Gate, mut request: Request<Incoming>, mut deadli
     let flight = flight.using(open);
     *response.version_mut() = version;
     remove_hop_headers(response.headers_mut());
-    if let Some(client) = upgrade.filter(|_| response.status() == StatusCode::SWITCHING_PROTOCOLS) {
+    let is_upgraded = response.status() == StatusCode::SWITCHING_PROTOCOLS;
+    // In both cases, it is not known where the client's next request would begin.
+    if !is_upgraded && (upgrade.is_some() || waits.get()) {
+        response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+    }
+    if let Some(client) = upgrade.filter(|_| is_upgraded) {
         let is_websocket = response.headers().get(UPGRADE).is_some_and(|protocol| protocol.as_bytes().eq_ignore_ascii_case(b"websocket"));
         tokio::spawn(tunnel::join(client, hyper::upgrade::on(&mut response), is_websocket, flight.clone()));
     }
@@ -139,7 +146,7 @@ pub(crate) async fn proxy(gate: Gate, mut request: Request<Incoming>, mut deadli
 }
 
 /// The most memory that a request takes while it is held. Of a body, one buffer waits to be read, and another one may be filling.
-fn memory_of(request: &Request<Incoming>) -> usize {
+fn memory_of(request: &Request<Upload>) -> usize {
     let headers: usize = request.headers().iter().map(|(name, value)| name.as_str().len() + value.len()).sum();
     let body = request.body().size_hint().upper().and_then(|bytes| usize::try_from(bytes).ok()).unwrap_or(usize::MAX);
     REQUEST_BYTES + request.uri().path_and_query().map_or(0, |path| path.as_str().len()) + headers + body.min(2 * BUFFER_BYTES)

@@ -25,6 +25,8 @@ use crate::flight::{Drain, Flight, Flights};
 use crate::gate::Gate;
 use crate::held::Limits;
 use crate::proxy::{BUFFER_BYTES, proxy, refuse};
+use crate::targets::Escaping;
+use crate::upstream::MAX_HEADERS;
 
 /// Maximum number of requests at a time on one connection of HTTP/2.
 const MAX_STREAMS: u32 = 256;
@@ -55,7 +57,7 @@ pub(crate) async fn serve_clients(
     stop: impl Future<Output = ()>,
 ) {
     let mut builder = Builder::new(TokioExecutor::new());
-    builder.http1().max_buf_size(BUFFER_BYTES);
+    builder.http1().max_buf_size(BUFFER_BYTES).max_headers(MAX_HEADERS).preserve_header_case(true);
     // The connection's window has room for all streams. Otherwise the bodies of held requests would block an upload in flight.
     let window = BUFFER_BYTES as u32;
     let mut http2 = builder.http2();
@@ -121,7 +123,7 @@ async fn serve_requests<F>(
         }
     });
     let (from_client, to_client) = stream.into_split();
-    let stream = TokioIo::new(tokio::io::join(io::Cursor::new(first).chain(from_client), to_client));
+    let stream = TokioIo::new(tokio::io::join(Escaping::new(io::Cursor::new(first).chain(from_client)), to_client));
     let mut connection = pin!(server.builder.serve_connection_with_upgrades(stream, service));
     tokio::select! {
         biased;

@@ -15,7 +15,13 @@ use tokio::net::TcpStream;
 
 use crate::entry::{Entry, Takes};
 use crate::link::Sender as LinkSender;
+use crate::targets::{Unescaping, is_escaped};
+use crate::upload::Upload;
 
+/// The most header lines of a request or an answer in HTTP/1.1.
+pub(crate) const MAX_HEADERS: usize = 1000;
+/// The largest head of an answer, and the largest trailers.
+const MAX_ANSWER_HEAD_BYTES: u32 = 400 << 10;
 /// Some networks drop a connection to a Service without ready pods, instead of refusing it. The next attempt begins after this time.
 const APPLICATION_CONNECT: Duration = Duration::from_secs(1);
 /// Maximum number of unused connections.
@@ -42,12 +48,14 @@ struct Key {
     /// The name in the backend's certificate; `None` without TLS.
     name: Option<ServerName<'static>>,
     is_http2: bool,
+    /// Such a connection carries only one request.
+    is_escaped: bool,
 }
 
 #[derive(Debug)]
 enum Sender {
-    Http1(http1::SendRequest<Incoming>),
-    Http2(http2::SendRequest<Incoming>),
+    Http1(http1::SendRequest<Upload>),
+    Http2(http2::SendRequest<Upload>),
 }
 
 #[derive(Debug)]
@@ -70,7 +78,7 @@ impl Idle {
 /// Why a request has no answer.
 pub(crate) enum Failure {
     /// No byte of the request was sent.
-    Unsent(Box<Request<Incoming>>, io::Error),
+    Unsent(Box<Request<Upload>>, io::Error),
     /// The backend may have acted on the request.
     Unanswered(hyper::Error),
 }
@@ -116,10 +124,10 @@ impl Upstream {
     /// Sends a request, encrypted if the backend's certificate has a `name` to check.
     pub(crate) async fn send(
         self: &Arc<Self>,
-        mut request: Request<Incoming>,
+        mut request: Request<Upload>,
         name: Option<ServerName<'static>>,
     ) -> Result<(Response<Incoming>, Lease), Failure> {
-        let key = Key { name, is_http2: request.version() == Version::HTTP_2 };
+        let key = Key { name, is_http2: request.version() == Version::HTTP_2, is_escaped: is_escaped(&request) };
         loop {
             let (mut sender, is_new) = match self.take(&key) {
                 Some(sender) => (sender, false),
@@ -134,7 +142,7 @@ impl Upstream {
                 Sender::Http2(sender) => sender.try_send_request(request).await,
             };
             let mut error = match result {
-                Ok(response) => return Ok((response, Lease((!key.is_http2).then(|| (self.clone(), key, sender))))),
+                Ok(response) => return Ok((response, Lease((!key.is_http2 && !key.is_escaped).then(|| (self.clone(), key, sender))))),
                 Err(error) => error,
             };
             request = match error.take_message() {
@@ -218,12 +226,22 @@ impl Upstream {
 /// The task of the connection ends when its senders are dropped and its answers have ended. Its errors reach the requests.
 async fn handshake(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static, key: &Key) -> hyper::Result<Sender> {
     if key.is_http2 {
-        let (sender, connection) = http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await?;
+        let mut builder = http2::Builder::new(TokioExecutor::new());
+        let (sender, connection) = builder.max_header_list_size(MAX_ANSWER_HEAD_BYTES).handshake(TokioIo::new(stream)).await?;
         tokio::spawn(connection);
         Ok(Sender::Http2(sender))
+    } else if key.is_escaped {
+        handshake_http1(Unescaping::new(stream)).await
     } else {
-        let (sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-        tokio::spawn(connection.with_upgrades());
-        Ok(Sender::Http1(sender))
+        handshake_http1(stream).await
     }
+}
+
+async fn handshake_http1(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) -> hyper::Result<Sender> {
+    let mut builder = http1::Builder::new();
+    builder.max_headers(MAX_HEADERS).max_header_size(MAX_ANSWER_HEAD_BYTES as usize).preserve_header_case(true);
+    builder.allow_obsolete_multiline_headers_in_responses(true).allow_spaces_after_header_name_in_responses(true);
+    let (sender, connection) = builder.handshake(TokioIo::new(stream)).await?;
+    tokio::spawn(connection.with_upgrades());
+    Ok(Sender::Http1(sender))
 }

@@ -3,6 +3,8 @@
 
 mod holding;
 mod streams;
+mod fidelity;
+mod reference;
 mod http2;
 mod forwarding;
 mod pods;
