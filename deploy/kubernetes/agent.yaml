@@ -26,6 +26,18 @@ metadata:
     pod-security.kubernetes.io/enforce: restricted
   name: roadstead-gates
 ---
+apiVersion: scheduling.k8s.io/v1
+description: >-
+  Pods that keep the volumes of a moving tenant mounted, or room for sleeping
+  tenants. Tenants' own pods preempt them.
+kind: PriorityClass
+metadata:
+  labels:
+    app.kubernetes.io/part-of: roadstead
+  name: roadstead-holder
+preemptionPolicy: Never
+value: -10
+---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:

@@ -246,6 +246,9 @@ pub trait Interpreter: Clone + Send + Sync + 'static {
         watch::channel(()).1
     }
 
+    /// Keeps room for this many percent of the tenants that may sleep, if the cluster would give that room away.
+    fn keep_room(&self, _tenants: &BTreeMap<TenantId, DesiredTenant>, _share: u32) {}
+
     /// Stores the intent of the tenants that may sleep, for the next agent.
     ///
     /// # Errors
@@ -286,6 +289,11 @@ pub trait Interpreter: Clone + Send + Sync + 'static {
 
     /// Receives, in each round, all volumes that are larger than their size in the intent. See [`Uncounted::Oversized`].
     fn set_oversized_volumes(&self, _volumes: &[(TenantId, &VolumeIntent)]) {}
+
+    /// Zero while the number is unknown.
+    fn ready_nodes(&self) -> u32 {
+        0
+    }
 
     /// Returns the current facts about the cluster.
     ///

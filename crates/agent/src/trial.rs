@@ -62,8 +62,16 @@ impl Trial {
     /// # Errors
     /// Why the attempt has failed.
     pub async fn attempt(&self) -> Outcome {
-        let tried = timeout(ATTEMPT_TIMEOUT, self.clone().run()).await;
-        tried.map_err(|_| format!("no answer within {} s", ATTEMPT_TIMEOUT.as_secs()))?.map_err(|error| error.to_string())
+        self.attempt_within(ATTEMPT_TIMEOUT).await
+    }
+
+    /// Like [`Self::attempt`], for a request that a gate may hold.
+    ///
+    /// # Errors
+    /// Why the attempt has failed.
+    pub async fn attempt_within(&self, limit: Duration) -> Outcome {
+        let tried = timeout(limit, self.clone().run()).await;
+        tried.map_err(|_| format!("no answer within {} s", limit.as_secs()))?.map_err(|error| error.to_string())
     }
 
     async fn run(self) -> Result<String, Failure> {

@@ -214,6 +214,8 @@ pub struct GatePlan {
     pub objects: Vec<Manifest>,
     /// The ports that the shared gate serves if the tenant may sleep, or why that gate could not see all of the tenant's clients.
     pub shared: Result<Vec<SharedPort>, String>,
+    /// The rules that allow DNS, for the network policy of the shared gate.
+    pub dns: Vec<Value>,
     pub(crate) denied: Vec<crate::cidr::Cidr>,
 }
 
@@ -231,7 +233,7 @@ pub struct SharedPort {
     pub carries: Carries,
     /// The port in the Service, and the one of the tenant's own gate.
     pub(crate) numbers: (u64, u16),
-    /// The peers of a network policy that may connect; `null` for all.
+    /// The peers of a network policy that may connect, with the tenant's own namespace last; `null` for all.
     pub clients: Value,
 }
 

@@ -1,5 +1,5 @@
 //! Warns of Services that get the requests for a tenant's hostnames, but allow no gate. Nothing holds these requests while the pods are
-//! stopped.
+//! stopped. Also warns of monitors that a gate cuts off.
 
 use std::collections::BTreeSet;
 
@@ -8,6 +8,7 @@ use roadstead_core::reconcile::Part;
 use serde_json::Value;
 
 use crate::class::Class;
+use crate::fields::selects;
 use crate::finding::Findings;
 use crate::manifests::scalars;
 use crate::render::try_render;
@@ -26,6 +27,14 @@ pub(crate) fn warnings(class: &Class, values: &Value, findings: &mut Findings) {
         }
         None => return,
     };
+    for monitor in rendered.manifests().filter(|it| it.id.kind == "ServiceMonitor" && rendered.sleep.is_some()) {
+        let selector = &monitor.body["spec"]["selector"];
+        let mut gated = rendered.manifests().filter(|manifest| plan.services.iter().any(|it| it.id == manifest.id));
+        if let Some(service) = gated.find(|service| selects(selector, &service.body["metadata"]["labels"])) {
+            let cause = format!("{} selects {}, which leads to the shared gate while tenants may sleep", monitor.id, service.id);
+            findings.add("spec.manifests", format!("{cause}: use a PodMonitor, or a second Service for the metrics"));
+        }
+    }
     let mut routed = BTreeSet::new();
     for route in rendered.part(Part::Routes) {
         scalars(&route.body["spec"], &mut String::new(), &mut |path, name| {

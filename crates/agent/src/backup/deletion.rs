@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use roadstead_core::model::{Incarnation, Revision};
+use roadstead_mover::Accepted;
 
 use super::format::Snapshot;
 use super::restic::{Error, NO_REPOSITORY, Repository, Restic};
@@ -39,7 +40,7 @@ impl Snapshot {
 
 impl Repository {
     pub(super) fn restic(&self) -> Restic<'_> {
-        Restic { repository: self, folder: Path::new("/"), scratch: None }
+        Restic { repository: self, folder: Path::new("/"), scratch: None, accepted: Accepted::default() }
     }
 
     pub(crate) async fn mark(&self, ending: &Ending, revision: Revision, may_create: bool) -> Result<(), Failed> {

@@ -47,6 +47,6 @@ impl Repository {
     }
 
     pub(crate) async fn create_if_missing(&self) -> Result<(), Failed> {
-        Call { repository: self.clone(), job: Job::List { may_create: true } }.run(None, None).await.map(drop)
+        Call::new(self.clone(), Job::List { may_create: true }).run(None, None).await.map(drop)
     }
 }

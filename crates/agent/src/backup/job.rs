@@ -6,6 +6,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::Path;
 
 use roadstead_core::model::Timestamp;
+use roadstead_mover::Accepted;
 use roadstead_seal::repository::key_text;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -60,9 +61,16 @@ pub enum Job {
 pub struct Call {
     pub repository: Repository,
     pub job: Job,
+    /// What the volume's storage need not hold.
+    #[serde(default)]
+    pub accepted: Accepted,
 }
 
 impl Call {
+    pub(super) fn new(repository: Repository, job: Job) -> Self {
+        Self { repository, job, accepted: Accepted::default() }
+    }
+
     /// Dropping the future ends restic.
     ///
     /// # Errors
@@ -71,11 +79,16 @@ impl Call {
         if volume.is_none() && matches!(self.job, Job::Save { .. } | Job::Fill(_) | Job::Empty | Job::Verify(_)) {
             return Err(Failed::Refused("the job names no volume".to_owned()));
         }
-        Ok(self.job.run(&Restic { repository: &self.repository, folder: volume.unwrap_or(Path::new("/")), scratch }).await?)
+        let folder = volume.unwrap_or(Path::new("/"));
+        Ok(self.job.run(&Restic { repository: &self.repository, folder, scratch, accepted: self.accepted }).await?)
     }
 }
 
 impl Job {
+    pub(crate) fn writes_files(&self) -> bool {
+        matches!(self, Self::Fill(_) | Self::Verify(_) | Self::Empty)
+    }
+
     /// Jobs that only read take no lock, so they work with a full store too.
     async fn run(&self, restic: &Restic<'_>) -> Result<Value, Error> {
         match self {
@@ -183,7 +196,7 @@ async fn erase(restic: &Restic<'_>) -> Result<(), Error> {
 }
 
 async fn fill(restic: &Restic<'_>, files: &Files) -> Result<(), Error> {
-    let folder = restic.folder.to_owned();
+    let (folder, accepted) = (restic.folder.to_owned(), restic.accepted);
     let [owner, group, mode] = files.top.map_or_else(|| top_of(&folder), Ok)?;
     match &files.snapshot {
         Some(snapshot) => unpack(restic, snapshot, &[]).await?,
@@ -191,10 +204,12 @@ async fn fill(restic: &Restic<'_>, files: &Files) -> Result<(), Error> {
     }
     let finish = move || -> io::Result<()> {
         let (opened, top) = (File::open(&folder)?, fs::metadata(&folder)?);
+        let unless = |is_accepted: bool| move |error: io::Error| if is_accepted { Ok(()) } else { Err(error) };
         if (top.uid(), top.gid()) != (owner, group) {
-            chown(&folder, Some(owner), Some(group))?;
+            chown(&folder, Some(owner), Some(group)).or_else(unless(accepted.owners))?;
         }
-        fs::set_permissions(&folder, Permissions::from_mode(mode))?;
+        // The top folder of a file server's export may belong to another user.
+        fs::set_permissions(&folder, Permissions::from_mode(mode)).or_else(unless(accepted.modes || accepted.owners))?;
         Ok(rustix::fs::syncfs(opened)?)
     };
     Ok(tokio::task::spawn_blocking(finish).await??)

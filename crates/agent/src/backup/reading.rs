@@ -61,14 +61,14 @@ impl Repository {
     /// # Errors
     /// restic fails.
     pub async fn list(self) -> Result<BTreeSet<Point>, Failed> {
-        let all: Vec<Snapshot> = parsed(Call { repository: self, job: Job::List { may_create: false } }.run(None, None).await?)?;
+        let all: Vec<Snapshot> = parsed(Call::new(self, Job::List { may_create: false }).run(None, None).await?)?;
         Ok(all.iter().filter_map(Snapshot::point).collect())
     }
 
     /// # Errors
     /// restic fails, or the backup is damaged.
     pub async fn saved(self, point: &Point) -> Result<Saved, Failed> {
-        let manifest: Manifest = parsed(Call { repository: self, job: Job::Manifest(backup_tag(point)) }.run(None, None).await?)?;
+        let manifest: Manifest = parsed(Call::new(self, Job::Manifest(backup_tag(point))).run(None, None).await?)?;
         let (declared, unreadable) = (manifest.intact()?.declared, |error: prost::DecodeError| Failed::Refused(error.to_string()));
         let tenant = v1::Tenant::decode(&*declared.tenant.0).map_err(unreadable)?;
         Ok(Saved {

@@ -1,15 +1,14 @@
 //! Runs `restic` on one repository.
 
-use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{self, Write};
-use std::os::fd::AsRawFd;
+use std::io;
 use std::path::Path;
 use std::process::Stdio;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use rustix::fs::{MemfdFlags, memfd_create};
+use roadstead_mover::{ACCEPT_ANNOTATION, Accepted};
 use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWriteExt, BufReader};
@@ -17,6 +16,7 @@ use tokio::process::{Child, Command};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+use super::credentials::{self, Credentials};
 use crate::failed::Failed;
 
 /// restic's exit codes from version 0.17 on.
@@ -32,11 +32,9 @@ const HARMLESS: [&str; 2] = ["no such file or directory", "storing the file agai
 const DAMAGED_SNAPSHOT: &str = "failed to load snapshot";
 /// Lets `dump` only read.
 pub(super) const DISCARD: &str = "--target=/dev/null";
-/// The starts of the variables that credentials may set. Others could make restic run a program.
-const ALLOWED: [&str; 4] = ["AWS_", "AZURE_", "GOOGLE_", "RESTIC_CACERT"];
-/// Variables that name a file. The credentials have its content.
-const FILES: [&str; 2] = ["GOOGLE_APPLICATION_CREDENTIALS", "RESTIC_CACERT"];
-/// The only variables of this process that restic gets.
+/// How restic reports a file that the store does not delete. It may then still end with 0.
+const NOT_REMOVED: &str = "unable to remove ";
+/// The only variables of this process that restic gets, apart from its workload identity.
 const INHERITED: [&str; 4] = ["PATH", "HTTPS_PROXY", "HTTP_PROXY", "NO_PROXY"];
 /// The only folder in which the agent's container can write. restic needs a temporary file even for the few bytes of a mark.
 const IN_MEMORY: &str = "/dev/shm";
@@ -51,9 +49,6 @@ const MAX_THREADS: usize = 4;
 /// How much of restic's output and of its errors is kept.
 const MAX_OUTPUT_BYTES: (usize, usize) = (64 << 20, 2048);
 
-/// The values of restic's variables, by their names.
-pub type Credentials = BTreeMap<String, String>;
-
 /// Everything that opens a repository. `Debug` shows only the location.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Repository {
@@ -66,12 +61,7 @@ impl Repository {
     /// With the credentials in this process's variables.
     #[must_use]
     pub fn of_environment(location: String, password: String) -> Self {
-        let credentials = std::env::vars_os().filter_map(|(name, value)| {
-            let name = name.into_string().ok()?;
-            let value = if FILES.contains(&name.as_str()) { std::fs::read_to_string(value).ok() } else { value.into_string().ok() };
-            Some((name, value?))
-        });
-        Self { location, password, credentials: credentials.collect() }
+        Self { location, password, credentials: credentials::of_environment() }
     }
 }
 
@@ -122,6 +112,8 @@ pub(super) struct Restic<'a> {
     pub(super) folder: &'a Path,
     /// For temporary files and the cache. Without it, restic keeps no cache.
     pub(super) scratch: Option<&'a Path>,
+    /// What a restore may leave as the storage has it.
+    pub(super) accepted: Accepted,
 }
 
 /// Sends a signal to a process that has not ended when this value is dropped.
@@ -155,10 +147,15 @@ impl Restic<'_> {
         // These commands show no progress.
         let is_at_work = AtomicBool::new(matches!(verb, "forget" | "prune") || arguments.contains(&DISCARD));
         let retries = watch::Sender::new(0);
-        let has_gaps = AtomicBool::new(false);
+        let (has_gaps, is_kept, refused) = (AtomicBool::new(false), AtomicBool::new(false), OnceLock::new());
         let on_error = |line: &[u8]| {
             retries.send_modify(|it| *it += usize::from(String::from_utf8_lossy(line).contains(RETRIES_FIRST)));
-            has_gaps.fetch_or(!is_harmless(line), Ordering::Relaxed);
+            let difference = difference(line, self.accepted).filter(|_| verb == "restore");
+            if let Some((kind, false)) = difference {
+                refused.get_or_init(|| kind);
+            }
+            has_gaps.fetch_or(!is_harmless(line, verb) && difference.is_none_or(|(_, is_accepted)| !is_accepted), Ordering::Relaxed);
+            is_kept.fetch_or(line.starts_with(NOT_REMOVED.as_bytes()), Ordering::Relaxed);
         };
         let silence = async {
             let is_unreachable = timeout(QUICK, retries.subscribe().wait_for(|it| *it >= MAX_FIRST_RETRIES)).await.is_ok();
@@ -177,8 +174,16 @@ impl Restic<'_> {
             status = all => Some(status?),
             true = silence => None,
         };
-        let status = status.ok_or_else(|| Error::of(format!("the store cannot be reached: {}", messages(&errors))))?;
+        let ignored = credentials::ignored(&self.repository.credentials);
+        let status = status.ok_or_else(|| Error::of(format!("the store cannot be reached: {}{ignored}", messages(&errors))))?;
         let why = match status.code() {
+            _ if is_kept.into_inner() => format!("the store refuses to delete, which backups need: {}", messages(&errors)),
+            Some(1) if let Some(kind) = refused.get() => format!(
+                "its storage cannot hold the files' {kind}; to accept that, add `{kind}` to the StorageClass's annotation \
+                 {ACCEPT_ANNOTATION}: {}",
+                messages(&errors)
+            ),
+            Some(1) if verb == "restore" && !errors.is_empty() && !has_gaps.load(Ordering::Relaxed) => return Ok((output, false)),
             Some(0) => return Ok((output, String::from_utf8_lossy(&errors).contains(DAMAGED_SNAPSHOT))),
             Some(WRONG_PASSWORD) => NO_KEY.to_owned(),
             Some(NO_REPOSITORY) => {
@@ -188,7 +193,7 @@ impl Restic<'_> {
             _ if [DAMAGED_SNAPSHOT, "invalid data"].iter().all(|text| messages(&errors).contains(text)) => {
                 format!("a file in the repository's folder `snapshots` is damaged; delete it: {}", messages(&errors))
             }
-            _ => format!("restic {verb} ({status}): {}", messages(&errors)),
+            _ => format!("restic {verb} ({status}): {}{ignored}", messages(&errors)),
         };
         let usable = (status.code() == Some(INCOMPLETE) && !has_gaps.load(Ordering::Relaxed)).then_some(output);
         Err(Error { code: status.code(), usable, why })
@@ -216,17 +221,9 @@ impl Restic<'_> {
 
     /// The files must stay open while the command runs.
     fn command(&self) -> io::Result<(Command, Vec<File>)> {
-        let (mut command, mut files) = (Command::new("restic"), Vec::new());
+        let mut command = Command::new("restic");
         command.env_clear().envs(INHERITED.into_iter().filter_map(|name| Some((name, std::env::var_os(name)?))));
-        for (name, value) in self.repository.credentials.iter().filter(|(name, _)| ALLOWED.iter().any(|start| name.starts_with(start))) {
-            command.env(name, value.trim());
-            if FILES.contains(&name.as_str()) {
-                let mut file = File::from(memfd_create("credentials", MemfdFlags::CLOEXEC)?);
-                file.write_all(value.as_bytes())?;
-                command.env(name, format!("/proc/{}/fd/{}", std::process::id(), file.as_raw_fd()));
-                files.push(file);
-            }
-        }
+        let files = credentials::pass(self.repository.credentials.clone(), &mut command)?;
         command.env("RESTIC_REPOSITORY", &self.repository.location).env("RESTIC_PASSWORD", &self.repository.password);
         // If the agent is killed, the next line about progress ends restic. The other two values fit it into a mover's memory.
         command.envs([("RESTIC_PROGRESS_FPS", "1"), ("GOMEMLIMIT", "300MiB")]);
@@ -235,6 +232,8 @@ impl Restic<'_> {
             Some(scratch) => command.env("TMPDIR", scratch).env("RESTIC_CACHE_DIR", scratch.join("restic")),
             None => command.envs(Path::new(IN_MEMORY).is_dir().then_some(("TMPDIR", IN_MEMORY))).arg("--no-cache"),
         };
+        // Each temporary disk of a mover may have another device number, for which restic would upload all folders again.
+        command.envs(self.scratch.map(|_| ("RESTIC_FEATURES", "device-id-for-hardlinks")));
         command.arg("--json").current_dir(self.folder).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         Ok((command, files))
     }
@@ -251,9 +250,27 @@ async fn collect(pipe: Option<impl AsyncRead + Unpin>, into: &mut Vec<u8>, max_b
     }
 }
 
-fn is_harmless(line: &[u8]) -> bool {
+fn is_harmless(line: &[u8], verb: &str) -> bool {
     let json: serde_json::Value = serde_json::from_slice(line).unwrap_or_default();
+    if verb == "restore" {
+        // This line only counts the earlier ones.
+        return json["message"].as_str().is_some_and(|it| it.starts_with("Fatal: There were "));
+    }
     json["code"] == INCOMPLETE || json["error"]["message"].as_str().is_some_and(|it| HARMLESS.iter().any(|end| it.ends_with(end)))
+}
+
+/// If the storage has refused a file's metadata: the name of that difference, and whether it is accepted.
+fn difference(line: &[u8], accepted: Accepted) -> Option<(&'static str, bool)> {
+    let kinds = [
+        ("lchown ", "owners", accepted.owners),
+        ("chmod ", "modes", accepted.modes),
+        ("failed to restore timestamp ", "times", accepted.times),
+        ("xattr.", "attributes", accepted.attributes),
+    ];
+    let json: serde_json::Value = serde_json::from_slice(line).ok()?;
+    let refusals = ["operation not permitted", "permission denied", "operation not supported", "invalid argument"];
+    let message = json["error"]["message"].as_str().filter(|it| refusals.iter().any(|end| it.ends_with(end)))?;
+    kinds.into_iter().find(|(start, ..)| message.starts_with(start)).map(|(_, kind, is_accepted)| (kind, is_accepted))
 }
 
 /// restic prints some errors as JSON, and others as text.

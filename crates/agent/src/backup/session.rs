@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use super::format::{Contents, Declared, Files, Manifest, Original, Snapshot, backup_tag, manifest_tags, parsed};
 use super::job::{Call, Job};
 use super::restic::Repository;
+use super::turn::Turn;
 use crate::failed::Failed;
 
 /// After this time, the snapshots of a backup without a manifest are deleted. Until then, another cluster may still complete it.
@@ -29,7 +30,7 @@ pub trait TenantData: Send {
         Ok(false)
     }
     /// Makes the listed volumes readable. If the tenant may write, as `Live` says, uses its hook and snapshots. Returns what that achieves.
-    async fn hold(&mut self, consistency: Consistency) -> Result<Consistency, Failed>;
+    async fn hold(&mut self, consistency: Consistency, turn: &Turn) -> Result<Consistency, Failed>;
     /// Whether a listed volume has no storage yet, so that [`Self::hold`] or [`Self::receive`] has left it out.
     fn is_blank(&self, _volume: &str) -> bool {
         false
@@ -50,11 +51,12 @@ pub trait TenantData: Send {
 pub(crate) struct Session {
     data: Box<dyn TenantData>,
     repository: Repository,
+    turn: Turn,
 }
 
 impl Session {
-    pub(crate) fn new(data: Box<dyn TenantData>, repository: Repository) -> Self {
-        Self { data, repository }
+    pub(crate) fn new(data: Box<dyn TenantData>, repository: Repository, turn: Turn) -> Self {
+        Self { data, repository, turn }
     }
 
     /// Uses another repository from now on.
@@ -63,7 +65,7 @@ impl Session {
     }
 
     async fn run<T: DeserializeOwned>(&mut self, volume: Option<&str>, job: Job) -> Result<T, Failed> {
-        parsed(self.data.run(volume, Call { repository: self.repository.clone(), job }).await?)
+        parsed(self.data.run(volume, Call::new(self.repository.clone(), job)).await?)
     }
 
     /// Makes a backup, and sets the size and the consistency of `point`. Returns the claims that are left out.
@@ -72,7 +74,7 @@ impl Session {
         if known.newest.is_none() {
             self.run::<Value>(None, Job::List { may_create: true }).await?;
         }
-        point.consistency = self.data.hold(point.consistency).await?;
+        point.consistency = self.data.hold(point.consistency, &self.turn).await?;
         let is_in_use = matches!(point.consistency, Consistency::Live | Consistency::Hook);
         // After a clock was set back, the times of files prove nothing.
         let previous =

@@ -26,8 +26,9 @@ struct Listed {
 /// holes. restic then checks their content, and leaves it as it is.
 pub(super) async fn unpack(restic: &Restic<'_>, snapshot: &str, flags: &[&str]) -> Result<(), Error> {
     let own = format!("--exclude=/{VOLUME_FILE}");
-    let restore =
-        [&["restore", "--no-lock", "--sparse", "--exclude-xattr=security.selinux", &own, "--target=."], flags, &["--", snapshot]].concat();
+    // These attributes have a meaning only in their own cluster or file server.
+    let private = ["--exclude-xattr=security.selinux", "--exclude-xattr=system.nfs4_*"];
+    let restore = [&["restore", "--no-lock", "--sparse", &own, "--target=."], &private[..], flags, &["--", snapshot]].concat();
     empty(restic.folder).await?;
     match restic.run(&restore, &[]).await {
         Err(error) if error.lacks_room() => empty(restic.folder).await?,

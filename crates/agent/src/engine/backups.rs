@@ -2,7 +2,10 @@
 //!
 //! The schedule needs no placement service. Only deleting old backups does.
 
+mod pace;
 mod task;
+#[cfg(test)]
+mod tests;
 
 use std::borrow::Cow;
 use std::cmp::Reverse;
@@ -14,26 +17,27 @@ use prost::Message;
 use roadstead_api::v1;
 use roadstead_core::model::backup::{BackupIntent, Cause, Consistency, News, Repository, RestoreStage};
 use roadstead_core::model::intent::TenantIntent;
-use roadstead_core::model::{Epoch, Revision, TenantId, Timestamp};
+use roadstead_core::model::{Epoch, Revision, Role, TenantId, Timestamp};
 use roadstead_core::reconcile::backup::{RESTORES_AT_ONCE, Work, failed_stop, next};
 use roadstead_core::reconcile::{Condition, Step, TenantSeen};
 use roadstead_seal::ClusterKey;
 use roadstead_seal::repository::{create, seal_password};
-use roadstead_wire::backup::wall_time;
 use roadstead_wire::backup_agents::{MAX_NEWS, wire_news};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
+use self::pace::{Pace, UNDER_WAY};
 pub(super) use self::task::list;
 use self::task::{Task, password};
 use super::intent::ReceivedIntent;
+use crate::backup::{Phase, Turn};
 use crate::interpreter::{DesiredTenant, Interpreter};
 
-/// How many backups run at a time in a cluster, and how many restores. Customers wait for restores.
-const AT_ONCE: [usize; 2] = [4, RESTORES_AT_ONCE];
 /// The pause after a failure, for backups and for restores. A new request ends it.
 const RETRY_AFTER: [Duration; 2] = [Duration::from_secs(60), Duration::from_secs(10)];
+/// The pause after a backup that has waited for a cloud's snapshots in vain. Google allows six of a disk in an hour.
+const RETRY_SNAPSHOTS_AFTER: Duration = Duration::from_secs(600);
 /// For how long the schedule waits for a restored tenant to start. A backup would end the holders that keep its disks attached.
 const START_WITHIN: Duration = Duration::from_secs(300);
 /// A report takes no further news above this size, because the end of a restore carries secrets.
@@ -47,6 +51,7 @@ pub(super) struct Backups {
     updates: (mpsc::UnboundedSender<Update>, mpsc::UnboundedReceiver<Update>),
     /// The sleepers that have woken since their last backup. The placement service may not have noticed it.
     woken: BTreeSet<TenantId>,
+    pace: Pace,
     has_turn: bool,
     /// Whether [`Self::active`] has changed.
     has_changed: bool,
@@ -61,8 +66,10 @@ struct Known {
     successor: Option<Repository>,
     /// At most one piece of each kind.
     unconfirmed: Vec<News>,
-    /// The work that has failed last, its revision, and when it failed.
+    /// The work that has failed last, its revision, and when it may be tried again.
     failed: Option<(Work, Revision, Instant)>,
+    /// Whether a backup has been overdue since the cluster fell behind its schedules.
+    is_late: bool,
     /// The restore for which the tenant stops, and when the class expects the end of that stop.
     stop_due: Option<(Revision, Timestamp)>,
     /// When a restore has written the volumes.
@@ -76,6 +83,8 @@ struct Running {
     work: Work,
     revision: Revision,
     intent: watch::Sender<BackupIntent>,
+    turn: Turn,
+    began: Instant,
     handle: JoinHandle<()>,
 }
 
@@ -85,14 +94,15 @@ impl Drop for Running {
     }
 }
 
-/// The index into [`AT_ONCE`] and [`RETRY_AFTER`].
+/// Restores have turns of their own, because customers wait for them.
 fn lane(work: Work) -> usize {
     usize::from(matches!(work, Work::Restore(..)))
 }
 
 impl Backups {
     pub(super) fn new() -> Self {
-        Self { tenants: BTreeMap::new(), woken: BTreeSet::new(), updates: mpsc::unbounded_channel(), has_turn: false, has_changed: false }
+        let (tenants, woken, pace) = Default::default();
+        Self { tenants, woken, pace, updates: mpsc::unbounded_channel(), has_turn: false, has_changed: false }
     }
 
     /// Ends the work that a new intent does not want. Must be called before any action for that intent.
@@ -140,8 +150,12 @@ impl Backups {
         interpreter: &impl Interpreter,
         intent: &ReceivedIntent,
         tenants: impl Iterator<Item = (TenantId, &'a TenantSeen, &'a Step)>,
+        now: Timestamp,
     ) {
-        let (Some(key), now, mut due) = (intent.key(), wall_time(), Vec::new()) else { return };
+        let (Some(key), mut due) = (intent.key(), Vec::new()) else { return };
+        let at_once = [pace::turns(interpreter.ready_nodes()), RESTORES_AT_ONCE];
+        let running = intent.tenants().values().filter(|it| it.intent.should_run() && !it.intent.sleeps());
+        self.pace.judge(running.filter_map(|it| Some(intent.backup_of(it.intent.id)?.1.policy.as_ref()?.every)), at_once[0]);
         for (id, seen, step) in tenants {
             let Some((tenant, backup, priority)) = intent.backup_of(id) else { continue };
             let known = self.tenants.entry(id).or_insert_with(|| Known { epoch: tenant.intent.epoch, ..Known::default() });
@@ -149,6 +163,8 @@ impl Backups {
             known.watch_stop(tenant, backup, seen, now);
             let backup = known.updated(backup);
             let newest = backup.record.newest.as_ref();
+            let is_overdue = newest.zip(backup.policy.as_ref()).is_some_and(|(last, it)| now.since(last.time).0 > it.every.0 / 4 * 5);
+            known.is_late = self.pace.shortfall().is_some() && (known.is_late || is_overdue && tenant.intent.role == Role::Run);
             let Some(work) = next(&tenant.intent, &backup, (newest, self.woken.contains(&id)), (seen, step), now)
                 .filter(|work| known.may_begin(*work, key, &backup))
             else {
@@ -172,20 +188,24 @@ impl Backups {
             ));
         }
         due.sort_by_key(|it| it.0);
-        let mut free = AT_ONCE;
-        self.tenants.values().flat_map(|known| &known.running).for_each(|running| free[lane(running.work)] -= 1);
-        let has_restores = free[1] < AT_ONCE[1] || due.iter().any(|it| lane(it.1) == 1);
+        // A quarter of the turns is first offered to new work. Otherwise no snapshot would be ordered while the finished ones are read.
+        let (mut free, mut under_way) = self.resume(at_once, at_once[0] - at_once[0] / 4);
+        let has_restores = free[1] < at_once[1] || due.iter().any(|it| lane(it.1) == 1);
         for ((_, is_scheduled, ..), work, tenant, backup, seen) in due {
             // Customers wait for restores, so the schedule gets one turn only, and none before the interval has passed.
             let is_early =
                 backup.record.newest.as_ref().zip(backup.policy.as_ref()).is_some_and(|(last, it)| now.since(last.time) < it.every);
-            if is_scheduled && has_restores && (is_early || free[0] < AT_ONCE[0]) {
+            if is_scheduled && has_restores && (is_early || free[0] < at_once[0]) {
                 continue;
             }
-            let Some(left) = free[lane(work)].checked_sub(1) else { continue };
+            let has_room = lane(work) == 1 || under_way < if is_scheduled { UNDER_WAY } else { 2 * UNDER_WAY };
+            let Some(left) = free[lane(work)].checked_sub(1).filter(|_| has_room) else { continue };
             let ((sender, receiver), declared) = (watch::channel(backup.clone()), intent.declared(&tenant.intent));
             let known = self.tenants.entry(tenant.intent.id).or_default();
+            let turn = Turn::default();
             let task = Task {
+                turn: turn.clone(),
+                began: now,
                 knows_last: take(&mut known.knows_last),
                 tenant: tenant.clone(),
                 seen: seen.clone(),
@@ -195,11 +215,27 @@ impl Backups {
                 key: key.clone(),
                 updates: self.updates.0.clone(),
             };
-            let running =
-                Running { work, revision: backup.revision, intent: sender, handle: tokio::spawn(task.run(interpreter.clone(), work)) };
-            known.running = Some(running);
-            (free[lane(work)], self.has_changed) = (left, true);
+            let handle = tokio::spawn(task.run(interpreter.clone(), work));
+            known.running = Some(Running { work, revision: backup.revision, intent: sender, turn, began: Instant::now(), handle });
+            (free[lane(work)], under_way, self.has_changed) = (left, under_way + 1, true);
         }
+        self.resume(at_once, at_once[0]);
+    }
+
+    /// Gives free turns to the backups whose wait is over, until `most` of these work. Returns the turns that are left in each lane, and
+    /// how much work is under way.
+    fn resume(&self, mut free: [usize; 2], mut most: usize) -> ([usize; 2], usize) {
+        let mut all: Vec<_> = self.tenants.values().flat_map(|known| &known.running).map(|it| (it.turn.phase(), it)).collect();
+        all.sort_by_key(|(phase, running)| (*phase != Phase::Works, running.began));
+        for (phase, running) in all.iter().filter(|(phase, _)| *phase != Phase::Waits) {
+            let Some(left) = free[lane(running.work)].checked_sub(1).filter(|_| *phase == Phase::Works || most > 0) else { continue };
+            free[lane(running.work)] = left;
+            if *phase == Phase::Asks {
+                running.turn.give();
+            }
+            most = most.saturating_sub(usize::from(*phase == Phase::Asks || !running.turn.waited().is_zero()));
+        }
+        (free, all.len())
     }
 
     /// Waits until a task reports.
@@ -213,7 +249,8 @@ impl Backups {
         }
         for news in news {
             let has_failed = matches!(news, News::Failed(..) | News::Stage(.., Err(_)));
-            known.failed = has_failed.then(|| (running.work, running.revision, Instant::now()));
+            let pause = if running.turn.waited().is_zero() { RETRY_AFTER[lane(running.work)] } else { RETRY_SNAPSHOTS_AFTER };
+            known.failed = has_failed.then(|| (running.work, running.revision, Instant::now() + pause));
             known.restored = matches!(news, News::Stage(_, RestoreStage::Write, Ok(_))).then(Instant::now);
             known.unconfirmed.retain(|old| discriminant(old) != discriminant(&news) && !matches!(old, News::Failed(..)));
             if matches!(news, News::Made(..)) && !known.unconfirmed.iter().any(|old| matches!(old, News::Repository(_))) {
@@ -221,12 +258,18 @@ impl Backups {
             }
             if let (News::Made(..), Work::BackUp(_, consistency)) = (&news, running.work) {
                 known.knows_last = true;
+                self.pace.record(running.began.elapsed(), running.turn.waited());
                 if consistency == Consistency::Stopped {
                     self.woken.remove(&id);
                 }
             }
             known.unconfirmed.push(news);
         }
+    }
+
+    /// Why a tenant's backups are late, if the cluster cannot keep its schedules.
+    pub(super) fn lateness(&self, id: TenantId) -> Option<&str> {
+        self.pace.shortfall().filter(|_| self.tenants.get(&id).is_some_and(|known| known.is_late))
     }
 
     pub(super) fn is_active(&self, id: TenantId) -> bool {
@@ -255,8 +298,7 @@ impl Known {
     fn may_begin(&self, work: Work, key: &ClusterKey, backup: &BackupIntent) -> bool {
         let has_password =
             backup.record.repository.as_ref().is_some_and(|it| it.store == backup.store.name && it.copy_for(key.public()).is_some());
-        let rests =
-            self.failed.is_some_and(|(what, at, when)| (what, at) == (work, backup.revision) && when.elapsed() < RETRY_AFTER[lane(work)]);
+        let rests = self.failed.is_some_and(|(what, at, until)| (what, at) == (work, backup.revision) && Instant::now() < until);
         let awaits = |news: &News| matches!(news, News::Stage(..) | News::Erased(_));
         has_password && !rests && self.running.is_none() && !self.unconfirmed.iter().any(awaits)
     }

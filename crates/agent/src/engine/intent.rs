@@ -57,6 +57,8 @@ pub(super) struct ReceivedIntent {
     is_first: bool,
     /// Whether the intent is a [kept copy](super::kept_intent), which names only some tenants.
     is_kept: bool,
+    /// The `sleepShare` of the cluster's pool; `None` until a placement service has sent it.
+    pub(super) sleep_share: Option<u32>,
     /// The sleepers that the first intent after a restore of the placement service has dropped.
     pub(super) forgotten: Vec<DesiredTenant>,
 }
@@ -199,6 +201,7 @@ impl ReceivedIntent {
         }
         self.partial.gone.extend(message.gone.iter().filter_map(|uid| values::tenant_id(uid)));
         let generation = message.generation.as_ref().and_then(values::revision)?;
+        self.sleep_share = Some(message.sleep_share).filter(|share| *share > 0);
         Some(self.complete(generation))
     }
 

@@ -335,7 +335,7 @@ impl<I: Interpreter> Engine<I> {
         if self.fence.covers(generation) && self.planner.has_decided(generation) && self.backups.take_turn() {
             let settled = self.planner.steps().iter().filter(|(id, _)| self.observations.is_known(*id) && !self.workers.has(*id));
             let tenants = settled.filter_map(|(id, step)| Some((*id, self.observations.tenant(*id)?, step)));
-            self.backups.begin(&self.interpreter, &self.intent, tenants);
+            self.backups.begin(&self.interpreter, &self.intent, tenants, roadstead_wire::backup::wall_time());
         }
         if self.backups.take_changed() {
             self.set_copies();
@@ -398,6 +398,9 @@ impl<I: Interpreter> Engine<I> {
         if now >= self.next_round.observe_all_at {
             self.next_round.observe_all_at = now + OBSERVE_ALL_EVERY;
             self.observe_all();
+            if let Some(share) = self.intent.sleep_share.filter(|_| self.fence.generation() == self.intent.generation()) {
+                self.interpreter.keep_room(self.intent.tenants(), share);
+            }
         }
         let is_new_intent = self.intent.generation() != self.planner.last_generation();
         if self.observations.has_outdated() || is_new_intent || self.next_round.is_needed {

@@ -35,6 +35,7 @@ pub(super) struct TenantStatus<'a> {
     pub(super) class_digest: &'a str,
     /// Why the tenant stays awake although it has an idle time.
     pub(super) sleep_obstacle: Option<&'a str>,
+    pub(super) late_backups: Option<&'a str>,
     /// The mark that the tenant's earlier store still lacks.
     pub(super) unwritten_mark: Option<&'a DeletionMark>,
 }
@@ -180,6 +181,7 @@ impl<'a> Sources<'a> {
                 condition,
                 class_digest: self.intent.class_digest(intent.id),
                 sleep_obstacle: self.sleepers.obstacle(intent.id),
+                late_backups: self.backups.lateness(intent.id),
                 unwritten_mark: self.deletion_marks.unwritten(intent.id),
             })
         };

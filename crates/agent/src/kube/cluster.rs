@@ -17,7 +17,7 @@ use super::errors;
 use super::feed::lookups::{self, LookupQueue};
 use super::feed::{cluster_objects, pod_errors, tenant_objects};
 use super::fence::Fence;
-use super::gates::Gates;
+use super::gates::{Gates, margin};
 use super::kind::{Kind, REQUIRED_KINDS};
 use super::observe::namespace::namespace_of;
 use super::observe::{self, kinds};
@@ -67,6 +67,8 @@ pub(super) struct Shared {
     pub(super) on_uncounted: OnUncounted,
     pub(super) copies: Option<Arc<Copies>>,
     pub(super) gates: Gates,
+    /// See [`margin::keep`].
+    pub(super) margin: watch::Sender<Option<serde_json::Value>>,
     /// The tenants with several labelled namespaces, as last logged.
     copied: Mutex<HashMap<TenantId, BTreeSet<String>>>,
     /// The tasks for watches and lookups. They are aborted when the last clone of the interpreter is dropped.
@@ -102,7 +104,10 @@ impl KubeInterpreter {
         let copies = moves.map(|settings| Arc::new(Copies { settings, active: watch::Sender::default() }));
         if let Some(copies) = &copies {
             tasks.spawn(copies::keep(writer.clone(), copies.clone()));
+            tasks.spawn(copies::expire_snapshots(writer.client.clone()));
         }
+        let margin = watch::Sender::default();
+        tasks.spawn(margin::keep(writer.clone(), margin.subscribe()));
         let gates = Gates::new(writer.clone(), facts.clone());
         let shared = Shared {
             lookups,
@@ -112,6 +117,7 @@ impl KubeInterpreter {
             on_uncounted,
             copies,
             gates,
+            margin,
             copied: Mutex::default(),
             tasks: Mutex::new(tasks),
         };

@@ -76,6 +76,7 @@ pub use self::custom_kinds::custom_kinds;
 pub use self::disks::marks::DISK_LABEL;
 pub use self::drift::Drift;
 pub use self::gates::SHARED_PORTS;
+pub(crate) use self::gates::margin::MARGIN;
 pub use self::kind::Kind;
 pub use self::object::labels::{MOVES_LABEL, OUTSIDE_ANNOTATION, STOPPED_LABEL};
 pub use self::object::ready::not_ready;
@@ -274,6 +275,16 @@ impl Interpreter for KubeInterpreter {
     fn follow_intents(&self, tenants: &BTreeMap<TenantId, DesiredTenant>) {
         self.shared.gates.follow(tenants);
         actions::end_waits_for_holders(&self.writer.store, tenants);
+    }
+
+    fn keep_room(&self, tenants: &BTreeMap<TenantId, DesiredTenant>, share: u32) {
+        let Some(has_autoscaler) = self.shared.facts.borrow().as_ref().map(|it| !it.details.growth.groups.is_empty()) else { return };
+        let wanted = Some(gates::margin::deployment(tenants.values().filter(|_| has_autoscaler), share));
+        self.shared.margin.send_if_modified(|known| std::mem::replace(known, wanted) != *known);
+    }
+
+    fn ready_nodes(&self) -> u32 {
+        self.shared.facts.borrow().as_ref().map_or(0, |facts| facts.ready_nodes)
     }
 
     fn delayed_updates(&self) -> Vec<TenantId> {

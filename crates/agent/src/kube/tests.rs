@@ -3,12 +3,16 @@
 #![allow(clippy::unwrap_used)] // a test that cannot continue should panic
 
 use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
 use std::time::Duration;
 
 use kube::api::DynamicObject;
-use roadstead_class::{EPOCH_LABEL, Manifest, ObjectId, Rendered, SecretPlan, SecretSource, TENANT_LABEL};
+use roadstead_class::{
+    Class, EPOCH_LABEL, Manifest, ObjectId, Rendered, SecretPlan, SecretSource, Site, TENANT_LABEL, TrafficEntry, render,
+};
 use roadstead_core::model::intent::{CopyIntent, TenantIntent};
 use roadstead_core::model::migration::{Side, Stage};
+use roadstead_core::model::{ClassVersion, Millis, Requests, Role};
 use roadstead_core::reconcile::Part;
 use serde_json::{Value, json};
 
@@ -542,4 +546,36 @@ fn an_unfinished_job_of_a_dropped_version_is_deleted_before_the_new_pods_are_rea
     let cluster = store.read();
     let found = observe::old_pods::in_the_way(&cluster, &cluster.namespaces[NAME], &Rendered::default());
     assert_eq!(found.iter().map(|(id, _)| id.to_string()).collect::<Vec<_>>(), ["Job/runs"]);
+}
+
+/// A tenant with two web pods that may sleep. It leaves the cluster if it has a stage.
+pub(super) fn web_tenant(ingress_class: &str, role: Role, stage: Option<Stage>) -> DesiredTenant {
+    let (copy, hostnames) = (stage.map(leaving), vec!["acme.example".to_owned()]);
+    let intent = TenantIntent { role, copy, values: "{}".to_owned(), hostnames, ..stopped_tenant() };
+    let manifests = "{apiVersion: v1, kind: Service, metadata: {name: web}, spec: {selector: {app: web}, ports: [{port: 80}]}}
+---
+{apiVersion: apps/v1, kind: Deployment, metadata: {name: web}, spec: {replicas: 2, selector: {matchLabels: {app: web}}, template: {
+  metadata: {labels: {app: web}},
+  spec: {nodeSelector: {pool: tenants}, containers: [{name: web, image: 'web:1', resources: {requests: {cpu: 110m, memory: 100Mi}}}]}}}}";
+    let template = json!({
+        "manifests": [{"file": "web.yaml", "content": manifests}],
+        "network": {"expose": {"service": "web", "port": 80}},
+        "sleep": {"after": "1h"},
+    });
+    let version = ClassVersion {
+        name: intent.class.clone(),
+        version: intent.version.clone(),
+        requests: Requests::default(),
+        volumes: Vec::new(),
+        retain: Millis(0),
+        values_schema: String::new(),
+        backup: None,
+        spares: None,
+        template: template.to_string(),
+        created: Revision::default(),
+    };
+    let entry = TrafficEntry::Ingress { class: ingress_class.to_owned(), from_namespace: "edge".to_owned() };
+    let site = Site { entry, forwarder_image: Some("roadstead:1".to_owned()), ..Site::default() };
+    let rendered = render(&Class::parse(&version).expect("the class is valid"), &intent, &site).expect("the tenant is valid");
+    DesiredTenant { intent, rendered: Ok(Arc::new(rendered)) }
 }

@@ -11,7 +11,7 @@ use tokio::io::AsyncReadExt;
 use super::cluster::{LocalInterpreter, lock};
 use super::record::write_whole;
 use super::secrets;
-use crate::backup::{Call, Contents, Credentials, Hook, Original, Sizes, TenantData, with_output};
+use crate::backup::{Call, Contents, Credentials, Hook, Original, Sizes, TenantData, Turn, with_output};
 use crate::folders::remove_folder;
 use crate::interpreter::{DesiredTenant, Failed};
 
@@ -41,7 +41,7 @@ impl TenantData for Folders {
         self.cluster.read_tenant(&self.desired, |tenant| tenant.contents(&self.desired, may_be_damaged)).await
     }
 
-    async fn hold(&mut self, consistency: Consistency) -> Result<Consistency, Failed> {
+    async fn hold(&mut self, consistency: Consistency, _: &Turn) -> Result<Consistency, Failed> {
         let command = self.cluster.read_tenant(&self.desired, |tenant| tenant.backup_hook(&self.desired)).await;
         let Some(mut command) = command.filter(|_| consistency == Consistency::Live) else { return Ok(consistency) };
         let failed = |why: String| Failed::Refused(format!("the command of `quiesce.backup` has failed: {why}"));
@@ -91,7 +91,10 @@ impl TenantData for Folders {
         swap().map_err(|error| Failed::Refused(format!("the restore cannot be recorded: {error}")))
     }
 
-    async fn run(&mut self, volume: Option<&str>, call: Call) -> Result<Value, Failed> {
+    async fn run(&mut self, volume: Option<&str>, mut call: Call) -> Result<Value, Failed> {
+        if call.job.writes_files() {
+            call.accepted = self.cluster.accepted_differences()?;
+        }
         let folder = self.cluster.read_tenant(&self.desired, |tenant| volume.map(|name| tenant.volume(name))).await;
         let folder = self.scratch.as_ref().map_or(folder, |scratch| volume.map(|name| scratch.join(name)));
         call.run(folder.as_deref(), None).await

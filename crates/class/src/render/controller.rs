@@ -10,7 +10,14 @@ pub(super) const F5_NGINX: &str = "nginx.org/ingress-controller";
 pub(super) const CONTOUR: &str = "projectcontour.io/";
 pub(super) const ENVOY_GATEWAY: &str = "gateway.envoyproxy.io/";
 /// Prefixes of the controllers that program a cloud's load balancer instead of running a proxy.
-const LOAD_BALANCERS: [&str; 4] = ["ingress.k8s.aws/", "gateway.k8s.aws/", "eks.amazonaws.com/", "networking.gke.io/"];
+pub const LOAD_BALANCERS: [&str; 6] = [
+    "ingress.k8s.aws/",
+    "gateway.k8s.aws/",
+    "eks.amazonaws.com/",
+    "networking.gke.io/",
+    "azure/application-gateway",
+    "alb.networking.azure.io/",
+];
 /// Prefixes of the controllers whose conformance reports for Gateway API 1.6 lack `HTTPRouteRequestTimeout`.
 const WITHOUT_TIMEOUT: [&str; 4] = ["networking.gke.io/", "gateway.k8s.aws/", "traefik.io/", "gateway.nginx.org/"];
 

@@ -121,10 +121,16 @@ impl Renderer<'_> {
     }
 
     pub(super) fn proxy_deployment(&self, name: &str, label: &str, pod: &Value) -> Manifest {
-        let template = json!({"metadata": {"labels": {label: "true", TENANT_LABEL: self.uid}}, "spec": pod});
+        let template = json!({"metadata": {"labels": {label: "true", TENANT_LABEL: self.uid}, "annotations": not_evicted()}, "spec": pod});
         let spec = json!({"replicas": 1, "selector": {"matchLabels": {label: "true"}}, "template": template});
         self.own("apps/v1", "Deployment", name, json!({"spec": spec}))
     }
+}
+
+/// The annotations with which Karpenter and cluster-autoscaler keep a pod's node, although the node is hardly used.
+#[must_use]
+pub fn not_evicted() -> Value {
+    json!({"karpenter.sh/do-not-disrupt": "true", "cluster-autoscaler.kubernetes.io/safe-to-evict": "false"})
 }
 
 /// The addresses of an entry that are valid, and that the cluster does not deny.

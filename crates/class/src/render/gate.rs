@@ -9,11 +9,11 @@ use serde_json::{Value, json};
 
 use super::error::RenderError;
 use super::forwarder::{egress_to, egress_to_entries, usable};
-use super::gated::{GATE, GATE_LABEL, GATE_ORIGIN, Port, Taken, Use};
+use super::gated::{GATE, GATE_LABEL, GATE_ORIGIN, Port, Taken, Use, pod_labels};
 use super::renderer::{RenderedObject, Renderer};
 use crate::cidr::Cidr;
-use crate::fields::{items_mut, list};
-use crate::rendered::{GatePlan, GatedPort, GatedService, Manifest, Rendered};
+use crate::fields::{items_mut, list, selects};
+use crate::rendered::{GatePlan, GatedPort, GatedService, Manifest, ObjectId, Rendered};
 use crate::site::TrafficEntry;
 
 /// The folder in which the gate finds its order, and the name of the file. An order for open ports has keys, so it comes from a Secret.
@@ -56,6 +56,12 @@ impl GatePlan {
         self.services.iter().skip(1).any(|service| !service.held.is_empty())
     }
 
+    /// Notes that a load balancer connects to the pods of a Service, although its manifest does not show that.
+    pub fn follow_slowly(&mut self, service: &ObjectId) {
+        self.services.iter_mut().filter(|it| it.id == *service).for_each(|it| it.follows_slowly = true);
+        self.shared = Err(format!("a load balancer depends on where the pods of {service} run"));
+    }
+
     pub(super) fn holds(&self, service: &str, port: u16) -> bool {
         self.services.iter().any(|it| it.id.name == service && it.held.contains(&port.into()))
     }
@@ -89,6 +95,12 @@ impl Renderer<'_> {
         let denied = self.denied()?;
         // The other cluster's address arrives only with the switch, when a new rule would come too late.
         let mut egress = hostname.as_ref().map_or(json!([]), |_| egress_to_entries(&Cidr::ALL, &denied));
+        // The gate probes its own entry. Policies see that connection after kube-proxy has led it to a pod, on whatever port that has.
+        let entry = self.entry_peers()?.unwrap_or_default();
+        let own_entry: Vec<&Value> = entry.iter().filter(|peer| peer.get("namespaceSelector").is_some()).collect();
+        if hostname.is_some() {
+            push(&mut egress, json!({"to": own_entry}));
+        }
         let links = self.tenant.links.to.iter().chain(&self.tenant.links.from).filter(|_| !open_ports.is_empty());
         links.flat_map(|link| egress_to(&link.relay, &denied)).for_each(|rule| push(&mut egress, rule));
         let mut ingress: Value = listened
@@ -123,7 +135,8 @@ impl Renderer<'_> {
         };
         let gated: Vec<GatedService> = services.iter().map(gated).collect();
         let shared = self.shared_ports(&services.iter().zip(&gated).collect::<Vec<_>>(), of_class, &ingress);
-        Ok(Some(Ok(GatePlan { services: gated, hostname, open_ports, hold_s: self.hold_s(), objects, shared, denied })))
+        let (hold_s, dns) = (self.hold_s(), self.egress_to_dns()?);
+        Ok(Some(Ok(GatePlan { services: gated, hostname, open_ports, hold_s, objects, shared, dns, denied })))
     }
 
     fn hold_s(&self) -> u64 {
@@ -191,17 +204,20 @@ fn origin(taken: &Taken<'_>) -> Value {
 /// The rules that open a port of a Service's pods to clients outside of the namespace. The gate takes the same clients, and no others.
 fn ingress_of<'a>(port: &Port, taken: &Taken<'_>, bounds: &'a [Manifest]) -> Vec<&'a Value> {
     let policies = bounds.iter().filter(|manifest| manifest.id.kind == "NetworkPolicy").map(|policy| &policy.body["spec"]);
-    let rules =
-        policies.filter(|spec| spec["podSelector"]["matchLabels"] == taken.spec()["selector"]).flat_map(|spec| list(spec, "ingress"));
-    rules
-        .filter(|rule| list(rule, "ports").any(|it| it["protocol"] == "TCP" && (it["port"] == port.target || it["port"] == port.number)))
-        .collect()
+    let covers = |selector: &Value| {
+        let has_all_pods = !taken.workloads.is_empty() && taken.workloads.iter().all(|workload| selects(selector, pod_labels(workload)));
+        selector["matchLabels"] == taken.spec()["selector"] || has_all_pods
+    };
+    let rules = policies.filter(|spec| covers(&spec["podSelector"])).flat_map(|spec| list(spec, "ingress"));
+    rules.filter(|rule| list(rule, "ports").any(|it| it["protocol"] == "TCP" && taken.is_port(port, &it["port"]))).collect()
 }
 
 /// A rule for a Service's pods, with the ports on which the gate stands in for them.
 fn at_gate(mut rule: Value, taken: &Taken<'_>) -> Value {
-    for port in taken.ports.iter().filter(|port| port.of_gate != port.number) {
-        let own = items_mut(&mut rule, "/ports").filter(|it| it["port"] == port.target || it["port"] == port.number);
+    for port in &taken.ports {
+        // The gate's pod has the number of a port that has not moved, and the name in the Service.
+        let is_kept = |named: &Value| port.of_gate == port.number && (*named == port.target || *named == port.number);
+        let own = items_mut(&mut rule, "/ports").filter(|it| taken.is_port(port, &it["port"]) && !is_kept(&it["port"]));
         own.for_each(|it| *it = json!({"protocol": "TCP", "port": port.of_gate}));
     }
     rule

@@ -56,7 +56,7 @@ pub(super) struct Taken<'a> {
     pub(super) workloads: Vec<&'a Value>,
 }
 
-impl Taken<'_> {
+impl<'a> Taken<'a> {
     pub(super) fn spec(&self) -> &Value {
         &self.service.body["spec"]
     }
@@ -74,6 +74,17 @@ impl Taken<'_> {
             || spec["allocateLoadBalancerNodePorts"] == false
             || annotations.any(|(name, value)| name.ends_with("-target-type") && value == "ip" || value == "nlb-ip");
         may_use_pods || self.is_local() && pods != 1
+    }
+
+    /// Whether a number or a name in a network policy means this port of the pods.
+    pub(super) fn is_port(&self, port: &Port, named: &Value) -> bool {
+        let is_declared = || self.declared_ports().any(|it| it["name"] == *named && it["containerPort"] == port.number);
+        *named == port.target || *named == port.number || named.is_string() && is_declared()
+    }
+
+    fn declared_ports(&self) -> impl Iterator<Item = &'a Value> {
+        let containers = self.workloads.iter().flat_map(|workload| list(&workload["spec"]["template"]["spec"], "containers"));
+        containers.flat_map(|container| list(container, "ports"))
     }
 
     pub(super) fn has(&self, used: Use) -> bool {
@@ -142,7 +153,7 @@ impl Renderer<'_> {
         if let Some(own) = objects.iter().find(|object| object.id.name == GATE || object.id.name.starts_with(GATE_ORIGIN)) {
             return Err(format!("{} has the name of one of the gate's objects", own.id));
         }
-        let is_selected = |body: &&Value| selector.iter().all(|(key, value)| body["spec"]["template"]["metadata"]["labels"][key] == *value);
+        let is_selected = |body: &&Value| selector.iter().all(|(key, value)| pod_labels(body)[key] == *value);
         let workloads = objects.iter().map(|object| &object.body).filter(is_selected).collect();
         let mut taken = Taken { service, origin, ports: Vec::new(), workloads };
         let needs_node = spec["type"] == "LoadBalancer" || taken.is_local();
@@ -151,8 +162,7 @@ impl Renderer<'_> {
         if exposed.is_some() && needs_node {
             return Err("a load balancer or a traffic policy depends on where its pods run".to_owned());
         }
-        let containers = taken.workloads.iter().flat_map(|workload| list(&workload["spec"]["template"]["spec"], "containers"));
-        let declared: Vec<&Value> = containers.flat_map(|container| list(container, "ports")).collect();
+        let declared: Vec<&Value> = taken.declared_ports().collect();
         for port in list(spec, "ports") {
             let target = if is_unset(&port["targetPort"]) { &port["port"] } else { &port["targetPort"] };
             let by_name = || declared.iter().find(|it| it["name"] == *target)?["containerPort"].as_u64();
@@ -188,6 +198,10 @@ impl Renderer<'_> {
         template.open.iter().any(|open| open.is_of(service) && *port == open.port && open.protocol == Protocol::Tcp && open.is_public())
             && template.secrets.written.iter().all(|secret| secret.name.as_str() != GATE)
     }
+}
+
+pub(super) fn pod_labels(workload: &Value) -> &Value {
+    &workload["spec"]["template"]["metadata"]["labels"]
 }
 
 /// Entries decide by the port's protocol, by their annotations of the Service, or, as Traefik does, by the port's number or name.

@@ -57,6 +57,7 @@ use crate::template::Local;
 use crate::units::bytes_text;
 use crate::volumes::VolumeMode;
 
+pub use self::controller::LOAD_BALANCERS;
 pub use self::error::RenderError;
 
 /// Renders all objects of a tenant.

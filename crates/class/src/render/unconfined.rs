@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::gated::GATE_LABEL;
+use super::gated::{GATE_LABEL, pod_labels};
 use super::renderer::{RenderedObject, Renderer};
 use crate::fields::{list, selects};
 use crate::rendered::Manifest;
@@ -15,6 +15,7 @@ impl Renderer<'_> {
     pub(super) fn bounds_until_confined(&self, usual: Vec<Manifest>, objects: &[RenderedObject]) -> Vec<Manifest> {
         let mut bounds: Vec<Manifest> = self.own_bounds.iter().map(|object| self.labelled(object)).collect();
         bounds.extend(usual.iter().filter_map(|policy| self.opening(policy, objects)));
+        bounds.extend(self.ways_to_gate(&usual, objects));
         // Gates use this account.
         bounds.extend(usual.into_iter().filter(|manifest| manifest.id.kind == "ServiceAccount"));
         bounds
@@ -32,6 +33,23 @@ impl Renderer<'_> {
         Some(self.own(&policy.id.api_version, &policy.id.kind, &format!("roadstead-{}", policy.id.name), json!({"spec": spec})))
     }
 
+    /// Pods that the tenant's own policies let call a Service's pods may also call the gate that stands in for these pods.
+    fn ways_to_gate(&self, usual: &[Manifest], objects: &[RenderedObject]) -> Vec<Manifest> {
+        let of_services = || usual.iter().map(|policy| &policy.body["spec"]["podSelector"]).filter(|it| it["matchLabels"].is_object());
+        let all = objects.iter().map(|object| pod_labels(&object.body));
+        let gated: Vec<&Value> = all.filter(|labels| of_services().any(|selector| selects(selector, labels))).collect();
+        let names_gated = |peer: &Value| peer.get("podSelector").is_some_and(|pods| gated.iter().any(|labels| selects(pods, labels)));
+        let isolates = |spec: &Value| spec.get("policyTypes").is_none() || list(spec, "policyTypes").any(|kind| kind == "Egress");
+        let way = |policy: &RenderedObject| {
+            let spec = &policy.body["spec"];
+            let to_gate = json!([{"to": [{"podSelector": {"matchLabels": {GATE_LABEL: "true"}}}]}]);
+            let way = json!({"spec": {"podSelector": spec["podSelector"], "policyTypes": ["Egress"], "egress": to_gate}});
+            let is_needed = isolates(spec) && list(spec, "egress").flat_map(|rule| list(rule, "to")).any(names_gated);
+            is_needed.then(|| self.own(&policy.id.api_version, &policy.id.kind, &format!("roadstead-to-gate-{}", policy.id.name), way))
+        };
+        self.own_bounds.iter().filter(|object| object.id.kind == "NetworkPolicy").filter_map(way).collect()
+    }
+
     /// The rules of the tenant's own policies for traffic to the pods of these workloads. `None` unless the policies isolate all of them.
     pub(super) fn own_ingress(&self, workloads: &[&Value]) -> Option<Vec<Value>> {
         let policies = self.own_bounds.iter().filter(|object| object.id.kind == "NetworkPolicy").map(|policy| &policy.body["spec"]);
@@ -41,8 +59,4 @@ impl Renderer<'_> {
         let own = isolating.iter().filter(|spec| workloads.iter().any(|workload| covers(spec, workload)));
         are_isolated.then(|| own.flat_map(|spec| list(spec, "ingress")).cloned().collect())
     }
-}
-
-fn pod_labels(workload: &Value) -> &Value {
-    &workload["spec"]["template"]["metadata"]["labels"]
 }

@@ -65,8 +65,9 @@ fn a_service_whose_clients_would_notice_a_gate_gets_a_forwarder_and_a_reason() {
 
 #[test]
 fn the_load_balancer_of_a_cloud_follows_a_gate_slowly() {
-    let alb = Site { ingress_controller: Some("ingress.k8s.aws/alb".to_owned()), ..fixtures::site() };
-    for (site, is_slow) in [(alb, true), (gke(), true), (fixtures::site(), false)] {
+    let [alb, azure] = ["ingress.k8s.aws/alb", "azure/application-gateway"]
+        .map(|controller| Site { ingress_controller: Some(controller.to_owned()), ..fixtures::site() });
+    for (site, is_slow) in [(alb, true), (azure, true), (gke(), true), (fixtures::site(), false)] {
         let rendered = moved("ports: [{port: 80}]", &json!([]), site);
         assert!(matches!(&rendered.gate, Some(Ok(plan)) if plan.services[0].follows_slowly == is_slow), "{:?}", rendered.gate);
     }
@@ -151,4 +152,28 @@ fn a_gate_takes_only_public_ports_and_one_set_of_pods_for_each_port() {
     let taken: Vec<_> = plan.services.iter().map(|it| (it.id.name.as_str(), it.follows_slowly)).collect();
     assert_eq!(taken, [("a", false), ("c", true)]);
     assert!(plan.open_ports.iter().all(|port| port.clients.contains(&"::/0".to_owned())));
+}
+
+fn gate_objects(rendered: Rendered) -> Vec<Value> {
+    rendered.gate.unwrap().unwrap().objects.into_iter().map(|object| object.body).collect()
+}
+
+#[test]
+fn a_gate_may_call_the_pods_of_its_own_entry_on_any_port_and_is_not_evicted() {
+    let objects = gate_objects(moved("ports: [{port: 80}]", &json!([]), fixtures::site()));
+    let (policy, pod) = (&objects[0]["spec"], &objects[2]["spec"]["template"]);
+    assert!(policy["egress"].as_array().unwrap().contains(&json!({"to": policy["ingress"][0]["from"]})), "{policy:#}");
+    assert_eq!(pod["metadata"]["annotations"]["karpenter.sh/do-not-disrupt"], "true");
+}
+
+#[test]
+fn a_gate_admits_the_clients_of_a_port_that_is_open_by_other_labels_of_its_pods() {
+    let service = "{apiVersion: v1, kind: Service, metadata: {name: web}, spec: {selector: {app: web}, \
+                   ports: [{name: a, port: 80}, {name: b, port: 9100}]}}";
+    let open = json!([{"pods": {"tier": "front"}, "port": 9100, "from": {"namespaces": ["monitoring"]}}]);
+    let manifests = format!("{service}\n---\n{}", WEB.replace("{labels: {app: web}}", "{labels: {app: web, tier: front}}"));
+    let class = class_of(json!({"network": {"expose": {"service": "web", "port": 80}, "open": open}}), &manifests).unwrap();
+    let site = Site { forwarder_image: Some("roadstead:1".to_owned()), ..fixtures::site() };
+    let rules = gate_objects(render(&class, &fixtures::tenant(&class, &json!({})), &site).unwrap())[0]["spec"]["ingress"].to_string();
+    assert!(rules.contains("monitoring") && rules.contains("9100"), "{rules}");
 }

@@ -135,3 +135,16 @@ fn a_command_gets_the_values_of_a_customer_and_never_runs_for_a_spare() {
     tenant.spare = Some(Spare { first_name: tenant.name.clone(), is_taken: false });
     assert_eq!(render(&class, &tenant, &fixtures::site()).unwrap().personal_commands, []);
 }
+
+#[test]
+fn a_monitor_of_a_service_that_leads_to_the_shared_gate_is_a_warning() {
+    let service = SERVICE.replace("PORTS", "{port: 80}").replace("{name: web}", "{name: web, labels: {app: web}}");
+    let monitor =
+        "{apiVersion: monitoring.coreos.com/v1, kind: ServiceMonitor, metadata: {name: web}, spec: {selector: {matchLabels: {app: web}}}}";
+    let is_warned = [json!({"after": "15m"}), Value::Null].map(|sleep| {
+        let settings = json!({"network": {"expose": {"service": "web", "port": 80}}, "sleep": sleep});
+        let class = class_of(settings, &[&service, &WEB.replace("FIELDS", ""), monitor].join("\n---\n")).unwrap();
+        roadstead_class::warnings(&class).iter().any(|it| it.problem.contains("PodMonitor"))
+    });
+    assert_eq!(is_warned, [true, false]);
+}

@@ -128,6 +128,21 @@ fn an_adoption_isolates_no_pod_and_opens_isolated_pods_for_the_gate() {
 }
 
 #[test]
+fn the_own_policies_of_an_adopted_tenant_apply_to_its_gate_too() {
+    let (web, ports) = (json!({"matchLabels": {"release": "acme"}}), json!([{"name": "http", "containerPort": 80}]));
+    let mut found = changed(shop("acme", "Shop"), CONTAINER, "ports", ports);
+    let from_office = json!({"from": [{"ipBlock": {"cidr": "192.0.2.0/24"}}], "ports": [{"protocol": "TCP", "port": "http"}]});
+    let spec = json!({"podSelector": {}, "policyTypes": ["Ingress", "Egress"], "ingress": [from_office], "egress": [{"to": [{"podSelector": web}]}]});
+    found.objects.push(json!({"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"name": "own"}, "spec": spec}));
+    let rendered = rendered(&surveyed(&[found]), "acme");
+    let way = &rendered.part(Part::Bounds).find(|it| it.id.name == "roadstead-to-gate-own").unwrap().body["spec"];
+    assert_eq!(way["egress"], json!([{"to": [{"podSelector": {"matchLabels": {roadstead_class::GATE_LABEL: "true"}}}]}]));
+    let rules = rendered.gate.unwrap().unwrap().objects[0].body["spec"]["ingress"].clone();
+    let office = rules.as_array().unwrap().iter().find(|rule| rule["from"] == from_office["from"]).unwrap();
+    assert_eq!(office["ports"][0]["port"], 80, "the gate's pod has no port with that name");
+}
+
+#[test]
 fn a_dns_target_follows_the_tenant_only_in_routes_of_the_entry() {
     const TARGET: &str = "external-dns.alpha.kubernetes.io/target";
     let at = |address: &str| Site { entry_addresses: vec![address.to_owned()], ..site() };

@@ -1,7 +1,7 @@
 //! Finds the controller of a cluster's Ingress or Gateway, and names the settings that it needs and that Roadstead does not write.
 
 use kube::api::{Api, ApiResource, DynamicObject, GroupVersionKind};
-use roadstead_class::TENANT_LABEL;
+use roadstead_class::{GATE_NAMESPACE, TENANT_LABEL};
 use serde_json::{Value, json};
 
 use super::cluster::KubeCluster;
@@ -99,13 +99,15 @@ fn excludes_tenants(gateway: &Value) -> bool {
     !listeners.any(|listener| listener["allowedRoutes"]["namespaces"]["from"].as_str().is_some_and(|from| from != "Same"))
 }
 
-/// Lets Cilium's entry reach the pods of tenants. Its traffic has the identity `ingress`, which belongs to no namespace and no CIDR.
+/// Lets Cilium's entry reach the pods of tenants and of the shared gate. Its traffic has the identity `ingress`, which belongs to no
+/// namespace and no CIDR. The rules isolate no pod, because an adopted tenant may have no other policy.
 fn cilium_policy() -> Value {
     let of_tenant = json!({"key": format!("io.cilium.k8s.namespace.labels.{TENANT_LABEL}"), "operator": "Exists"});
-    json!({
-        "apiVersion": "cilium.io/v2", "kind": "CiliumClusterwideNetworkPolicy", "metadata": {"name": "roadstead-entry"},
-        "spec": {"endpointSelector": {"matchExpressions": [of_tenant]}, "ingress": [{"fromEntities": ["ingress"]}]},
-    })
+    let of_gate = json!({"key": "io.kubernetes.pod.namespace", "operator": "In", "values": [GATE_NAMESPACE]});
+    let rules = [of_tenant, of_gate].map(|pods| {
+        json!({"endpointSelector": {"matchExpressions": [pods]}, "enableDefaultDeny": {"ingress": false}, "ingress": [{"fromEntities": ["ingress"]}]})
+    });
+    json!({"apiVersion": "cilium.io/v2", "kind": "CiliumClusterwideNetworkPolicy", "metadata": {"name": "roadstead-entry"}, "specs": rules})
 }
 
 #[cfg(test)]
@@ -124,6 +126,13 @@ mod tests {
             let notes = EntryClass { controller: controller.to_owned(), has_parameters, ..EntryClass::default() }.notes(&with_issuer);
             assert!(notes.len() == expected.len() && notes.iter().zip(expected).all(|(note, text)| note.contains(text)), "{notes:?}");
         }
+    }
+
+    #[test]
+    fn the_policy_for_cilium_isolates_no_pod_and_includes_the_shared_gate() {
+        let rules = cilium_policy()["specs"].take();
+        assert_eq!([0, 1].map(|index| &rules[index]["enableDefaultDeny"]), [&json!({"ingress": false}); 2]);
+        assert_eq!(rules[1]["endpointSelector"]["matchExpressions"][0]["values"], json!(["roadstead-gates"]));
     }
 
     #[test]

@@ -8,7 +8,7 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::ResourceExt;
 use kube::api::{Api, ListParams};
-use roadstead_class::{GKE_INGRESS_CLASSES, TENANT_LABEL};
+use roadstead_class::{GKE_INGRESS_CLASSES, LOAD_BALANCERS, TENANT_LABEL};
 
 use super::cluster::KubeCluster;
 use super::controller::EntryClass;
@@ -67,7 +67,7 @@ fn origin(controller: &str, class: &str) -> Origin {
         ("projectcontour.io", _) => Origin::Pods(&["app=envoy", "app.kubernetes.io/name=contour"]),
         ("networking.gke.io", _) if class.contains("global") || class.contains("gxlb") => Origin::Addresses(&GOOGLE),
         ("networking.gke.io", _) => Origin::Subnets(GOOGLE_REGIONAL),
-        ("ingress.k8s.aws" | "gateway.k8s.aws" | "eks.amazonaws.com", _) => Origin::Subnets("the subnets of the load balancer"),
+        _ if LOAD_BALANCERS.iter().any(|prefix| controller.starts_with(prefix)) => Origin::Subnets("the subnets of the load balancer"),
         _ if class == "gce" => Origin::Addresses(&GOOGLE),
         _ if GKE_INGRESS_CLASSES.contains(&class) => Origin::Subnets(GOOGLE_REGIONAL),
         _ => Origin::Named,
@@ -162,7 +162,9 @@ mod tests {
         assert_eq!(origin("", "gce"), Origin::Addresses(&GOOGLE));
         assert!(matches!(origin("networking.gke.io/gateway", "gke-l7-rilb"), Origin::Subnets(_)));
         assert!(matches!(origin("", "gce-internal"), Origin::Subnets(_)));
-        assert!(matches!(origin("ingress.k8s.aws/alb", "alb"), Origin::Subnets(_)));
+        for controller in ["ingress.k8s.aws/alb", "azure/application-gateway", "alb.networking.azure.io/alb-controller"] {
+            assert!(matches!(origin(controller, "alb"), Origin::Subnets(_)), "{controller}");
+        }
         assert_eq!(origin("example.com/own", "own"), Origin::Named);
     }
 

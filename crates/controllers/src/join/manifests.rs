@@ -38,8 +38,8 @@ impl AgentSpec {
         let mut all = vec![workload::namespace(), workload::account(), workload::gate_namespace()];
         if self.moves.is_allowed() {
             all.push(workload::mover_namespace());
-            all.push(roadstead_agent::kube::copies::manifests::priority_class());
         }
+        all.push(roadstead_agent::kube::copies::manifests::priority_class());
         all.extend(admission::manifests(self.privileged, self.moves.settings(&self.image, &self.site).as_ref()));
         all.extend(stopped::manifests());
         all.extend(rights::manifests(self));

@@ -184,15 +184,16 @@ impl Intents {
     fn finish(&mut self, parts: Parts, state: &State) {
         let Some(mut messages) = parts.finish() else { return };
         if let Some(last) = messages.last_mut() {
-            last.generation = self.generation_only(state).generation;
+            let end = self.generation_only(state);
+            (last.generation, last.sleep_share) = (end.generation, end.sleep_share);
         }
         self.ready.extend(messages);
     }
 
-    /// A message that contains only the generation. This message means that all intents of the generation were sent.
+    /// A message that contains no change. This message means that all intents of the generation were sent.
     fn generation_only(&self, state: &State) -> v1::WatchIntentResponse {
-        let generation: Revision = state.generation(self.cluster);
-        v1::WatchIntentResponse { generation: Some(wire_revision(generation)), ..v1::WatchIntentResponse::default() }
+        let generation = Some(wire_revision(state.generation(self.cluster)));
+        v1::WatchIntentResponse { generation, sleep_share: state.sleep_share(self.cluster), ..v1::WatchIntentResponse::default() }
     }
 }
 

@@ -8,7 +8,7 @@ use roadstead_core::model::backup::{
 };
 use roadstead_core::model::intent::Refill;
 use roadstead_core::model::secret::{Resealed, SecretValues};
-use roadstead_core::model::{MAX_TROUBLE_BYTES, Name, Revision, TenantId, one_line};
+use roadstead_core::model::{MAX_TROUBLE_BYTES, Name, Revision, TenantId, Timestamp, one_line};
 use roadstead_core::reconcile::backup::Work;
 use roadstead_core::reconcile::{NamespaceSeen, TenantSeen, VolumeSeen, undone_class_change};
 use roadstead_seal::repository::open_password;
@@ -18,7 +18,7 @@ use tokio::sync::{mpsc, watch};
 use tracing::{info, warn};
 
 use super::Update;
-use crate::backup::{Declared, Repository, Session};
+use crate::backup::{Declared, Repository, Session, Turn};
 use crate::interpreter::{DesiredTenant, Failed, Interpreter};
 
 /// How long a backup waits for the placement service to record it. Without that, the tenant may run elsewhere, so nothing is deleted.
@@ -34,6 +34,8 @@ pub(super) struct Task {
     pub(super) later: watch::Receiver<BackupIntent>,
     /// Whether the repository is known to have no later backup than the newest one in `backup`.
     pub(super) knows_last: bool,
+    pub(super) turn: Turn,
+    pub(super) began: Timestamp,
     pub(super) declared: Declared,
     pub(super) key: ClusterKey,
     pub(super) updates: mpsc::UnboundedSender<Update>,
@@ -123,7 +125,7 @@ impl Task {
         if let (Work::Restore(_, RestoreStage::Save), NamespaceSeen::Ours(epoch)) = (work, &self.seen.namespace) {
             owner.intent.epoch = *epoch;
         }
-        let mut session = Session::new(interpreter.open_data(&owner)?, repository);
+        let mut session = Session::new(interpreter.open_data(&owner)?, repository, self.turn.clone());
         let has_data = self.seen.namespace != NamespaceSeen::None;
         match (work, self.backup.record.restoring().map(|restore| restore.point.clone())) {
             (Work::BackUp(..), _) if !has_data => return Err(Failed::Refused("it has no data in its cluster".to_owned())),
@@ -165,7 +167,7 @@ impl Task {
         let undone = undone_class_change(intent, &self.seen).and_then(|_| self.seen.class_mark.as_ref()?.class.split_once('@'));
         let undone = undone.and_then(|(class, version)| Some((Name::new(class).ok()?, version.to_owned())));
         let class = undone.unwrap_or_else(|| (intent.class.clone(), intent.version.clone()));
-        let mut point = Point { counter: 0, revision: self.backup.revision, time: wall_time(), bytes: 0, consistency, cause, class };
+        let mut point = Point { counter: 0, revision: self.backup.revision, time: self.began, bytes: 0, consistency, cause, class };
         point.follow(self.backup.record.newest.iter().filter(|_| self.backup.has_counters));
         point
     }

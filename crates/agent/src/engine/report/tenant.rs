@@ -263,7 +263,8 @@ fn trouble(status: &TenantStatus<'_>, cluster: &str, accepted: Option<&Trouble>,
                      the store reachable, or never recover from it"
                 ))
             };
-            restart.or_else(|| status.seen.warning.clone().or_else(stays_awake).or_else(unmarked).map(|why| (TroubleKind::Warning, why)))
+            let warning = || status.seen.warning.clone().or_else(stays_awake).or_else(unmarked).or(status.late_backups.map(str::to_owned));
+            restart.or_else(|| warning().map(|why| (TroubleKind::Warning, why)))
         }
         // Only a blocked source puts a migration in trouble. Before the switch, that kind would abort the move.
         Condition::Stopped | Condition::Progressing(_) if let Some(why) = &status.seen.intrusion => {

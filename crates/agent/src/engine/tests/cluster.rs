@@ -9,6 +9,7 @@ use roadstead_core::model::{Epoch, Incarnation, Name, Revision, TenantId};
 use roadstead_core::reconcile::{Action, NamespaceSeen, TenantSeen};
 use tokio::sync::Semaphore;
 
+use crate::backup::TenantData;
 use crate::copier::{CopyPart, LocalCopier, Reach};
 use crate::interpreter::{Changes, ClusterFacts, DesiredTenant, Failed, Interpreter, RecentRemovals};
 
@@ -23,6 +24,8 @@ pub(in crate::engine) struct TestCluster {
     /// Each permit allows one action to end. After [`Semaphore::close`] every action fails.
     pub(in crate::engine) permits: Arc<Semaphore>,
     pub(in crate::engine) log: Arc<Mutex<Log>>,
+    pub(in crate::engine) ready_nodes: u32,
+    pub(in crate::engine) data: Option<fn() -> Box<dyn TenantData>>,
 }
 
 /// What the cluster stores, and which calls it has received.
@@ -67,6 +70,8 @@ impl TestCluster {
             exists: Arc::new(AtomicBool::new(exists)),
             permits: Arc::new(Semaphore::new(0)),
             log: Arc::new(Mutex::new(log)),
+            ready_nodes: 0,
+            data: None,
         }
     }
 
@@ -177,6 +182,14 @@ impl Interpreter for TestCluster {
 
     fn set_detached_volumes(&self, _volumes: &BTreeSet<(TenantId, Name)>) {
         self.log(|log| log.detached_volumes += 1);
+    }
+
+    fn open_data(&self, _tenant: &DesiredTenant) -> Result<Box<dyn TenantData>, Failed> {
+        self.data.map(|open| open()).ok_or_else(failure)
+    }
+
+    fn ready_nodes(&self) -> u32 {
+        self.ready_nodes
     }
 
     fn facts(&self) -> Result<ClusterFacts, Failed> {

@@ -20,7 +20,7 @@ fn at(index: u64) -> v1::Revision {
 }
 
 /// A tenant that should run.
-fn tenant() -> v1::TenantIntent {
+pub(super) fn tenant() -> v1::TenantIntent {
     v1::TenantIntent {
         uid: TENANT.to_string(),
         epoch: Some(at(3)),

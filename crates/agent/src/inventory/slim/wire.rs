@@ -257,12 +257,14 @@ impl Kind for Pod {
             overhead: spec.overhead,
             resize_infeasible: status.conditions.iter().any(resize_infeasible),
         };
+        // Placeholders give their room to any tenant.
+        let is_placeholder = metadata.namespace == roadstead_class::GATE_NAMESPACE && metadata.name.starts_with(crate::kube::MARGIN);
         let pod = Self {
             uid: uid(&metadata.uid),
             namespace: metadata.namespace.into(),
             node: (!spec.node_name.is_empty()).then(|| spec.node_name.into()),
             size: asked.effective(),
-            ended: status.phase == "Succeeded" || status.phase == "Failed",
+            ended: is_placeholder || status.phase == "Succeeded" || status.phase == "Failed",
         };
         (metadata.resource_version, pod)
     }

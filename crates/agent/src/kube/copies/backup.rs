@@ -21,8 +21,8 @@ use super::snapshots::{self, Snapshots};
 use super::stand_ins::{self, StandIns};
 use super::totals::Meter;
 use super::volumes::{self, MovingVolume, SAVED_ANNOTATION, is_bound, is_in_the_way, is_replacement, may_have_data};
-use super::{MOVE_MANAGER, MoveSettings, guard, manifests};
-use crate::backup::{Call, Contents, Credentials, Hook, Job, Original, Sizes, TenantData};
+use super::{MOVE_MANAGER, MoveSettings, guard, manifests, stream};
+use crate::backup::{Call, Contents, Credentials, Hook, Job, Original, Sizes, TenantData, Turn, add_identity};
 use crate::interpreter::{DesiredTenant, Failed};
 use crate::kube::actions::TenantWork;
 use crate::kube::cluster::KubeInterpreter;
@@ -191,21 +191,20 @@ impl Claims {
         Ok(is_complete)
     }
 
-    /// `None` if snapshots would make the backup no better.
+    /// `None` if the storage can make none.
     async fn plan_snapshots(&self) -> Result<Option<Snapshots>, Failed> {
         let Some(volumes) = stand_ins::find(&self.pods.writer.client, &self.listed.1).await?.filter(|it| !it.is_empty()) else {
             return Ok(None);
         };
-        let has_hook = self.desired.rendered.as_ref().is_ok_and(|rendered| rendered.backup_hook.is_some());
-        Ok(Snapshots::plan(&self.pods, volumes).await?.filter(|snapshots| has_hook || snapshots.show_one_moment()))
+        Snapshots::plan(&self.pods, volumes).await
     }
 
-    async fn hold_with(&mut self, snapshots: Snapshots) -> Result<Consistency, Failed> {
+    async fn hold_with(&mut self, snapshots: Snapshots, turn: &Turn) -> Result<Consistency, Failed> {
         // A snapshot may take hours to become usable.
         self.end_mounts().await?;
         // The keeper cleans only namespaces with this annotation.
         self.pods.annotate(ROOM_ANNOTATION, Some(json!(Room::default()).to_string())).await?;
-        snapshots::remove(&self.pods).await?;
+        snapshots::remove_all_but_newest(&self.pods).await?;
         let consistency = match (self.begin_hooks().await?, snapshots.show_one_moment()) {
             (_, true) => Consistency::Snapshot,
             (true, false) => Consistency::Hook,
@@ -213,7 +212,8 @@ impl Claims {
         };
         snapshots.cut().await?;
         Hook::end_all(&mut self.hooks).await?;
-        self.mount(&self.listed.0.clone(), &snapshots.stand_ins().await?, true).await.map(|()| consistency)
+        let stand_ins = turn.give_back_during(snapshots.stand_ins()).await?;
+        self.mount(&self.listed.0.clone(), &stand_ins, true).await.map(|()| consistency)
     }
 
     async fn check_may_write(&self) -> Result<(), Failed> {
@@ -243,7 +243,7 @@ impl TenantData for Claims {
         TenantWork::new(&self.pods.writer, &self.desired).record_unfinished_copy().await
     }
 
-    async fn hold(&mut self, consistency: Consistency) -> Result<Consistency, Failed> {
+    async fn hold(&mut self, consistency: Consistency, turn: &Turn) -> Result<Consistency, Failed> {
         if let Some(claim) = self.listed.1.iter().find(|claim| claim.metadata.deletion_timestamp.is_some()) {
             let why = "is being deleted, so no further pod can read it: set its PersistentVolume to Retain";
             return Err(Failed::Refused(format!("claim {} {why}", claim.name_any())));
@@ -251,7 +251,7 @@ impl TenantData for Claims {
         self.blank = self.listed.1.iter().filter(|claim| !may_have_data(claim)).map(ResourceExt::name_any).collect();
         let may_write = consistency == Consistency::Live;
         if may_write && let Some(snapshots) = self.plan_snapshots().await? {
-            return self.hold_with(snapshots).await;
+            return self.hold_with(snapshots, turn).await;
         }
         self.mount(&self.listed.0.clone(), &StandIns::new(), true).await?;
         // Writes must not wait for the start of pods.
@@ -311,7 +311,7 @@ impl TenantData for Claims {
         Ok(found)
     }
 
-    async fn run(&mut self, volume: Option<&str>, call: Call) -> Result<Value, Failed> {
+    async fn run(&mut self, volume: Option<&str>, mut call: Call) -> Result<Value, Failed> {
         // An erasure may run beside a move, whose pods have the same labels.
         if self.mounter.is_empty() && !matches!(call.job, Job::Erase { .. }) {
             self.end_mounts().await?;
@@ -324,6 +324,10 @@ impl TenantData for Claims {
         if matches!(call.job, Job::Fill(_) | Job::Empty) {
             self.check_may_write().await?;
         }
+        if let Some(claim) = volume.filter(|_| call.job.writes_files()) {
+            call.accepted = stream::accepted(&self.pods.writer.client, &self.pods.namespace, claim).await?;
+        }
+        add_identity(&mut call.repository.credentials);
         let (mut connection, meter) = (MoverCall::new(&self.pods.writer.client, &mover).await?, Meter::default());
         let event = connection.order(&Order::Restic(Box::new(call), mounted), &mut meter.begin(&mover)).await;
         let Event::Answer(answer) = event.map_err(|error| errors::retry(error.why))? else {

@@ -1,4 +1,4 @@
-//! Removes the pods and snapshots of copies that have ended, and the room that these copies added to the tenant's quota.
+//! Removes the pods and outdated snapshots of copies that have ended, and the room that these copies added to the tenant's quota.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -97,7 +97,7 @@ async fn remove(writer: Arc<Writer>, tenant: TenantId, namespace: Option<String>
     pods.end(&pods.movers().await?).await?;
     if namespace.is_some() {
         pods.end(&pods.list(&pods.namespace).await?).await?;
-        super::snapshots::remove(&pods).await?;
+        super::snapshots::remove_all_but_newest(&pods).await?;
         pods.annotate(ROOM_ANNOTATION, None).await?;
     }
     Ok(())

@@ -57,6 +57,7 @@ impl CustomObjects {
             match listed {
                 Ok(Ok(objects)) => {
                     let unowned = objects.into_iter().filter(|one| one.owner_references.iter().flatten().next().is_none());
+                    let unowned = unowned.filter(|one| one.labels.as_ref().is_none_or(|it| !it.contains_key(super::snapshots::LABEL)));
                     found.objects.extend(unowned.map(|one| (kind.kind.clone(), one)));
                 }
                 // The kind may have a broken conversion webhook, which must not hold a move up.

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use roadstead_class::{Rendered, pod_size};
+use roadstead_class::{Rendered, not_evicted, pod_size};
 use roadstead_core::model::TenantId;
 use serde_json::{Value, json};
 
@@ -42,7 +42,7 @@ pub fn priority_class() -> Value {
         "apiVersion": "scheduling.k8s.io/v1",
         "kind": "PriorityClass",
         "metadata": {"name": HOLDER, "labels": {"app.kubernetes.io/part-of": "roadstead"}},
-        "description": "Pods that keep the volumes of a moving tenant mounted. The tenant's own pods preempt them.",
+        "description": "Pods that keep the volumes of a moving tenant mounted, or room for sleeping tenants. Tenants' own pods preempt them.",
         "value": HOLDER_PRIORITY,
         "preemptionPolicy": "Never",
     })
@@ -61,7 +61,7 @@ fn waiting_pod(image: &str, tenant: TenantId, name: &str, volumes: &[Value], (cp
     json!({
         "apiVersion": "v1",
         "kind": "Pod",
-        "metadata": {"name": name, "labels": labels},
+        "metadata": {"name": name, "labels": labels, "annotations": not_evicted()},
         "spec": {
             "automountServiceAccountToken": false,
             "enableServiceLinks": false,
@@ -134,6 +134,14 @@ pub(super) fn holder(
     pod
 }
 
+/// The `spec` of a pod that only takes room, on the nodes on which a pod with this template could run.
+pub(crate) fn placeholder(image: &str, template: &Value, requests: (u64, u64)) -> Value {
+    let mut pod = waiting_pod(image, TenantId(0), "", &[], requests);
+    pod["spec"]["priorityClassName"] = HOLDER.into();
+    scheduling::copy_node_rules(template, &mut pod);
+    pod["spec"].take()
+}
+
 /// A pod for which a node pulls `images`. Without a `node`, it runs where a pod with this template could.
 pub(super) fn puller(tenant: TenantId, template: &Value, images: &BTreeSet<&str>, node: Option<&str>) -> Value {
     let mut pod = waiting_pod("", tenant, &format!("roadstead-images-{}", suffix(&json!([template, node]))), &[], NO_REQUESTS);
@@ -182,6 +190,7 @@ pub(super) fn secrets_mover(settings: &MoveSettings, tenant: TenantId) -> Value 
             "name": format!("roadstead-mover-{tenant}"),
             "namespace": MOVER_NAMESPACE,
             "labels": {"app.kubernetes.io/name": "roadstead-mover", "app.kubernetes.io/part-of": "roadstead", MOVES_LABEL: tenant.to_string()},
+            "annotations": not_evicted(),
         },
         "spec": {
             "automountServiceAccountToken": false,

@@ -45,6 +45,7 @@ use crate::interpreter::Failed;
 
 pub(crate) use self::keeper::keep;
 pub use self::rounds::PodCopier;
+pub(crate) use self::snapshots::expire as expire_snapshots;
 pub use self::volumes::MovingVolume;
 
 /// The field manager for everything that is written for copies.

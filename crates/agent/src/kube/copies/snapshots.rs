@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::api::{ApiResource, DeleteParams, DynamicObject, GroupVersionKind, ListParams, Patch, PostParams};
-use kube::{Api, ResourceExt};
+use kube::{Api, Client, ResourceExt};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
@@ -18,11 +18,16 @@ use crate::kube::requests::{call, call_opt, patch_as};
 const SINGLE: (&str, &str) = ("snapshot.storage.k8s.io", "VolumeSnapshot");
 const GROUP: (&str, &str) = ("groupsnapshot.storage.k8s.io", "VolumeGroupSnapshot");
 /// On snapshots, and on the claims that a group snapshot selects. Its value is the name of the backup.
-const LABEL: &str = "roadstead.dev/backup";
+pub(super) const LABEL: &str = "roadstead.dev/backup";
 /// The time limit and the pause between two reads: until the moment is fixed, for which a hook may hold writes back.
 const CUT: (Duration, Duration) = (Duration::from_secs(120), Duration::from_millis(200));
-/// The same until a snapshot is usable. Clouds upload the whole disk the first time.
+/// The same until a snapshot is usable. A cloud uploads the whole disk unless it has an earlier snapshot of it.
 const READY: (Duration, Duration) = (Duration::from_secs(4 * 3600), Duration::from_secs(1));
+/// A long wait has longer pauses, up to this one.
+const LONGEST_PAUSE: Duration = Duration::from_secs(10);
+/// A snapshot that no later backup has replaced is deleted at this age.
+const KEPT_FOR: jiff::SignedDuration = jiff::SignedDuration::from_hours(8 * 24);
+const EXPIRE_EVERY: Duration = Duration::from_secs(1800);
 
 /// One kind of snapshots in a tenant's namespace.
 struct Kind {
@@ -31,12 +36,12 @@ struct Kind {
 }
 
 /// The single and the group snapshots, if the cluster serves them.
-async fn served(pods: &CopyPods) -> Result<[Option<Kind>; 2], Failed> {
-    let groups = call("the cluster's API groups", pods.writer.client.list_api_groups()).await?.groups;
+async fn served(client: &Client, namespace: &str) -> Result<[Option<Kind>; 2], Failed> {
+    let groups = call("the cluster's API groups", client.list_api_groups()).await?.groups;
     Ok([SINGLE, GROUP].map(|(group, kind)| {
         let version = &groups.iter().find(|it| it.name == group)?.preferred_version.as_ref()?.version;
         let resource = ApiResource::from_gvk(&GroupVersionKind::gvk(group, version, kind));
-        Some(Kind { api: Api::namespaced_with(pods.writer.client.clone(), &pods.namespace, &resource), resource })
+        Some(Kind { api: Api::namespaced_with(client.clone(), namespace, &resource), resource })
     }))
 }
 
@@ -91,19 +96,48 @@ impl Kind {
                 let why = error.unwrap_or("check the snapshot controller and the driver");
                 return Err(errors::retry(format!("its {} was not made in time: {why}", self.resource.kind)));
             }
-            tokio::time::sleep(pause).await;
+            tokio::time::sleep((began.elapsed() / 30).clamp(pause, LONGEST_PAUSE)).await;
         }
     }
 }
 
-/// Deletes the snapshots of all backups of a tenant. A group takes its members along.
-pub(super) async fn remove(pods: &CopyPods) -> Result<(), Failed> {
-    for Kind { resource, api } in served(pods).await?.into_iter().flatten() {
-        for name in list(&api, LABEL).await?.iter().map(ResourceExt::name_any) {
+/// Deletes the snapshots of a tenant's backups, apart from the newest usable ones: with them, a cloud uploads only the changes next time.
+/// A group takes its members along.
+pub(super) async fn remove_all_but_newest(pods: &CopyPods) -> Result<(), Failed> {
+    for Kind { resource, api } in served(&pods.writer.client, &pods.namespace).await?.into_iter().flatten() {
+        for name in outdated(&list(&api, LABEL).await?) {
             call_opt(&format!("{}/{name}", resource.kind), api.delete(&name, &DeleteParams::default())).await?;
         }
     }
     Ok(())
+}
+
+fn outdated(all: &[DynamicObject]) -> Vec<String> {
+    let backup_of = |it: &DynamicObject| it.labels().get(LABEL).cloned();
+    let is_usable = |it: &DynamicObject| it.data["status"]["readyToUse"] == true && it.metadata.deletion_timestamp.is_none();
+    let complete = all.iter().filter(|one| all.iter().filter(|it| backup_of(it) == backup_of(one)).all(is_usable));
+    let newest = complete.max_by_key(|it| it.creation_timestamp()).and_then(backup_of);
+    all.iter().filter(|it| backup_of(it) != newest).map(ResourceExt::name_any).collect()
+}
+
+/// Deletes the last snapshots of tenants that get no more backups. Runs until it is aborted.
+pub(crate) async fn expire(client: Client) {
+    let once = async || {
+        for Kind { resource, .. } in served(&client, "").await?.into_iter().flatten() {
+            let all = list(&Api::all_with(client.clone(), &resource), LABEL).await?;
+            for old in all.iter().filter(|it| it.creation_timestamp().is_some_and(|at| at.0 < jiff::Timestamp::now() - KEPT_FOR)) {
+                let api = Api::<DynamicObject>::namespaced_with(client.clone(), &old.namespace().unwrap_or_default(), &resource);
+                call_opt(&resource.kind, api.delete(&old.name_any(), &DeleteParams::default())).await?;
+            }
+        }
+        Ok::<_, Failed>(())
+    };
+    loop {
+        tokio::time::sleep(EXPIRE_EVERY).await;
+        if let Err(error) = once().await {
+            tracing::warn!(%error, "old snapshots cannot be deleted; trying again");
+        }
+    }
 }
 
 /// The snapshots of one backup.
@@ -119,7 +153,7 @@ pub(super) struct Snapshots {
 impl Snapshots {
     /// `None` if the storage can make no snapshots of these volumes.
     pub(super) async fn plan(pods: &CopyPods, volumes: StandIns) -> Result<Option<Self>, Failed> {
-        let [Some(single), group] = served(pods).await? else { return Ok(None) };
+        let [Some(single), group] = served(&pods.writer.client, &pods.namespace).await? else { return Ok(None) };
         let name = format!("roadstead-backup-{:08x}", rand::random::<u32>());
         if let Some(group) = group.filter(|_| volumes.len() > 1)
             && let Some(classes) = group.classes(&volumes).await?.filter(|all| all.iter().all(|class| *class == all[0]))
@@ -168,5 +202,22 @@ impl Snapshots {
             volume.spec["dataSource"] = json!({"apiGroup": SINGLE.0, "kind": SINGLE.1, "name": name});
         }
         Ok(self.volumes)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_snapshots_of_a_backup_stay_until_all_of_a_later_one_are_usable() {
+        let snapshot = |(backup, volume, is_ready): (u32, u32, bool)| {
+            let created = format!("2027-01-01T0{backup}:00:00Z");
+            let metadata =
+                json!({"name": format!("{backup}-{volume}"), "creationTimestamp": created, "labels": {LABEL: backup.to_string()}});
+            serde_json::from_value(json!({"metadata": metadata, "status": {"readyToUse": is_ready}})).unwrap()
+        };
+        let with = |is_ready| outdated(&[(1, 0, true), (2, 0, true), (2, 1, true), (3, 0, true), (3, 1, is_ready)].map(snapshot));
+        assert_eq!([with(false), with(true)], [["1-0", "3-0", "3-1"], ["1-0", "2-0", "2-1"]]);
     }
 }

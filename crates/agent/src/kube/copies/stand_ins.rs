@@ -41,9 +41,11 @@ fn stand_in(volume: PersistentVolume, classes: &[StorageClass]) -> Option<StandI
     let (driver, own) = (spec.csi?.driver, classes.iter().find(|class| class.metadata.name == spec.storage_class_name)?);
     let fits =
         |it: &&StorageClass| it.provisioner == driver && it.parameters == own.parameters && it.reclaim_policy.as_deref() == Some("Delete");
-    let class = [own].into_iter().chain(classes).find(fits)?.name_any();
-    let terms = spec.node_affinity.and_then(|it| it.required).unwrap_or_default().node_selector_terms;
-    let spec = json!({"accessModes": spec.access_modes, "storageClassName": class, "resources": {"requests": spec.capacity}});
+    let class = [own].into_iter().chain(classes).find(fits)?;
+    // Any other class chooses the zone itself, and the holder must follow.
+    let follows_pod = class.volume_binding_mode.as_deref() == Some("WaitForFirstConsumer");
+    let terms = spec.node_affinity.and_then(|it| it.required).filter(|_| follows_pod).unwrap_or_default().node_selector_terms;
+    let spec = json!({"accessModes": spec.access_modes, "storageClassName": class.name_any(), "resources": {"requests": spec.capacity}});
     Some(StandIn { driver, spec, node_terms: terms.iter().map(|term| json!(term)).collect() })
 }
 
@@ -62,5 +64,16 @@ mod tests {
         let chosen =
             |classes| stand_in(serde_json::from_value(volume.clone()).unwrap(), classes).map(|it| it.spec["storageClassName"].clone());
         assert_eq!([chosen(&classes[..2]), chosen(&classes)], [None, Some(json!("twin"))]);
+    }
+
+    #[test]
+    fn only_a_stand_in_that_follows_its_pod_needs_the_zone_of_the_original() {
+        let zone = json!({"required": {"nodeSelectorTerms": [{"matchExpressions": [{"key": "zone", "operator": "In", "values": ["a"]}]}]}});
+        let volume = json!({"spec": {"storageClassName": "own", "csi": {"driver": "disks", "volumeHandle": "1"}, "nodeAffinity": zone}});
+        let terms = ["Immediate", "WaitForFirstConsumer"].map(|mode| {
+            let class = json!({"metadata": {"name": "own"}, "provisioner": "disks", "reclaimPolicy": "Delete", "volumeBindingMode": mode});
+            stand_in(serde_json::from_value(volume.clone()).unwrap(), &[serde_json::from_value(class).unwrap()]).unwrap().node_terms.len()
+        });
+        assert_eq!(terms, [0, 1]);
     }
 }

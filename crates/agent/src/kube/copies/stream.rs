@@ -100,7 +100,7 @@ impl Stream {
 }
 
 /// The differences that the StorageClass of a claim accepts.
-async fn accepted(client: &Client, namespace: &str, claim: &str) -> Result<Accepted, Failed> {
+pub(super) async fn accepted(client: &Client, namespace: &str, claim: &str) -> Result<Accepted, Failed> {
     let claims: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), namespace);
     let claim = requests::call(&format!("PersistentVolumeClaim/{claim}"), claims.get(claim)).await?;
     let Some(name) = claim.spec.and_then(|spec| spec.storage_class_name).filter(|name| !name.is_empty()) else {

@@ -1,13 +1,16 @@
 //! Lets a tenant's requests wait while a move or an update stops its pods. A gate stands in for the pods behind its Services meanwhile.
 //!
 //! Modules in reading order: `control` (orders for a gate), `objects` (its objects, and the Service), `wish` (what is wanted of it), `ports`
-//! (its rules for open ports), `shared` (the gate of all sleepers), `task` (looks after one tenant's gates), this module (all gates of the cluster).
+//! (its rules for open ports), `balanced` (load balancers that no manifest shows), `shared` (the gate of all sleepers), `margin` (room for
+//! those that wake), `task` (looks after one tenant's gates), this module (all gates of the cluster).
 
 mod control;
 mod objects;
 mod wish;
 mod ports;
+mod balanced;
 mod shared;
+pub(super) mod margin;
 mod task;
 
 use std::collections::BTreeMap;
@@ -22,6 +25,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
+use self::balanced::Balanced;
 pub use self::shared::PORTS as SHARED_PORTS;
 pub(super) use self::shared::SLICE_MANAGER;
 use self::shared::SharedGate;
@@ -56,6 +60,7 @@ pub(super) struct Gates {
     key: watch::Sender<Option<ClusterKey>>,
     tasks: Mutex<BTreeMap<TenantId, Running>>,
     shared: Arc<SharedGate>,
+    balanced: Mutex<Balanced>,
     /// The digest of each rendering whose apply has failed while requests were held. Its retries hold nothing: each would cut streams in vain.
     failed_updates: Mutex<BTreeMap<TenantId, String>>,
 }
@@ -86,6 +91,7 @@ impl Gates {
             facts,
             key: watch::Sender::new(None),
             tasks: Mutex::default(),
+            balanced: Mutex::default(),
             failed_updates: Mutex::default(),
         }
     }
@@ -104,6 +110,8 @@ impl Gates {
         let has_gate = |id: &TenantId| {
             namespaces(id).any(|ns| config_maps.and_then(|kind| ns.objects.get(&kind)).is_some_and(|maps| maps.contains_key(GATE)))
         };
+        let has_class = |id, service: &_| namespaces(&id).any(|ns| cluster.object(ns, service).is_some_and(|it| it.has_balancer_class));
+        self.balanced().follow(tenants, has_class);
         let policy = shared_gate_policy();
         let has_policy = |ns: &NamespaceState| cluster.object(ns, &policy).is_some();
         let shares = |id: &TenantId| tenants[id].sleep().is_some() || namespaces(id).any(has_policy);
@@ -118,7 +126,8 @@ impl Gates {
         tasks.retain(|id, task| tenants.contains_key(id) && (!is_idle(task) || has_gate(id) || shares(id)));
         for (id, tenant) in tenants {
             if let Some(task) = tasks.get(id) {
-                task.wish.send_if_modified(|wish| !is_same(&wish.follow(tenant.clone()), tenant));
+                let tenant = self.balanced().corrected(tenant);
+                task.wish.send_if_modified(|wish| !is_same(&wish.follow(tenant), &wish.tenant));
             } else if needs_gate(tenant) || has_gate(id) {
                 // The last agent may have held requests for an update.
                 tasks.insert(*id, self.start(tenant, has_gate(id).then_some(Restart::Release), false));
@@ -176,7 +185,8 @@ impl Gates {
     /// Whether an update that restarts the tenant's only pod should hold its requests.
     pub(super) fn holds_update(&self, tenant: &DesiredTenant) -> bool {
         let is_dormant = self.tasks().get(&tenant.intent.id).is_some_and(|task| task.progress.borrow().is_dormant);
-        wish::may_restart(tenant) && !is_dormant && !self.failed_updates().contains_key(&tenant.intent.id)
+        let may_restart = wish::may_restart(&self.balanced().corrected(tenant));
+        may_restart && !is_dormant && !self.failed_updates().contains_key(&tenant.intent.id)
     }
 
     pub(super) fn record_update(&self, tenant: &DesiredTenant, has_failed: bool) {
@@ -216,15 +226,20 @@ impl Gates {
     }
 
     fn start(&self, tenant: &DesiredTenant, restart: Option<Restart>, is_removed: bool) -> Running {
-        let restart = restart.filter(|_| wish::may_restart(tenant)).map(|step| (step, Instant::now()));
+        let tenant = self.balanced().corrected(tenant);
+        let restart = restart.filter(|_| wish::may_restart(&tenant)).map(|step| (step, Instant::now()));
         let (wish, (sender, progress)) = (
-            watch::Sender::new(Wish { tenant: tenant.clone(), restart, stop: Stop::NotBegun }),
+            watch::Sender::new(Wish { tenant, restart, stop: Stop::NotBegun }),
             watch::channel(Progress { is_removed, ..Progress::default() }),
         );
         let handle = tokio::spawn(
             Task::new(self.writer.clone(), self.shared.clone(), self.facts.clone(), self.key.subscribe(), wish.clone(), sender).run(),
         );
         Running { wish, progress, handle }
+    }
+
+    fn balanced(&self) -> MutexGuard<'_, Balanced> {
+        self.balanced.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn failed_updates(&self) -> MutexGuard<'_, BTreeMap<TenantId, String>> {

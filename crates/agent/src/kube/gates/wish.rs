@@ -145,44 +145,14 @@ impl Default for Progress {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
-    use roadstead_class::{Class, Site, TrafficEntry, render};
-    use roadstead_core::model::intent::TenantIntent;
     use roadstead_core::model::migration::Stage;
-    use roadstead_core::model::{ClassVersion, Millis, Requests, Revision};
-    use serde_json::json;
 
     use super::*;
-    use crate::kube::tests::{leaving, stopped_tenant};
+    use crate::kube::tests::web_tenant;
 
     /// A web tenant, which leaves the cluster if it has a stage.
     fn tenant(role: Role, stage: Option<Stage>) -> DesiredTenant {
-        tenant_behind("edge", role, stage)
-    }
-
-    fn tenant_behind(ingress_class: &str, role: Role, stage: Option<Stage>) -> DesiredTenant {
-        let copy = stage.map(leaving);
-        let intent = TenantIntent { role, copy, values: "{}".to_owned(), hostnames: vec!["acme.example".to_owned()], ..stopped_tenant() };
-        let service = "{apiVersion: v1, kind: Service, metadata: {name: web}, spec: {selector: {app: web}, ports: [{port: 80}]}}";
-        let template =
-            json!({"manifests": [{"file": "web.yaml", "content": service}], "network": {"expose": {"service": "web", "port": 80}}});
-        let version = ClassVersion {
-            name: intent.class.clone(),
-            version: intent.version.clone(),
-            requests: Requests::default(),
-            volumes: Vec::new(),
-            retain: Millis(0),
-            values_schema: String::new(),
-            backup: None,
-            spares: None,
-            template: template.to_string(),
-            created: Revision::default(),
-        };
-        let entry = TrafficEntry::Ingress { class: ingress_class.to_owned(), from_namespace: "edge".to_owned() };
-        let site = Site { entry, forwarder_image: Some("roadstead:1".to_owned()), ..Site::default() };
-        let rendered = render(&Class::parse(&version).expect("the class is valid"), &intent, &site).expect("the tenant is valid");
-        DesiredTenant { intent, rendered: Ok(Arc::new(rendered)) }
+        web_tenant("edge", role, stage)
     }
 
     #[test]
@@ -193,8 +163,19 @@ mod tests {
             ("gce", Role::Stopped, Stage::Soak, false),
             ("edge", Role::Run, Stage::PreCopy, false),
         ] {
-            let wish = Wish { tenant: tenant_behind(class, role, Some(stage)), restart: None, stop: Stop::NotBegun };
+            let wish = Wish { tenant: web_tenant(class, role, Some(stage)), restart: None, stop: Stop::NotBegun };
             assert_eq!((wish.job().is_some(), wish.is_bypassed()), (true, expected), "{class} in {stage:?}");
+        }
+    }
+
+    #[test]
+    fn no_gate_enters_a_service_to_which_the_cluster_has_added_a_load_balancer_class() {
+        let tenant = tenant(Role::Run, None);
+        for has_class in [false, true] {
+            let mut balanced = super::super::Balanced::default();
+            balanced.follow(&[(tenant.intent.id, tenant.clone())].into(), |_, _| has_class);
+            let corrected = balanced.corrected(&tenant);
+            assert_eq!([may_restart(&corrected), plan_of(&corrected).unwrap().shared.is_ok()], [!has_class; 2]);
         }
     }
 

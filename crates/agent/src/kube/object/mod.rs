@@ -85,6 +85,8 @@ pub(crate) struct LiveObject {
     pub(crate) leads_to_gate: bool,
     /// Whether that gate is the one that sleepers share.
     pub(crate) leads_to_shared_gate: bool,
+    /// Whether a Service has a `loadBalancerClass`, which a webhook may have added.
+    pub(crate) has_balancer_class: bool,
     /// Whether the pods of a workload prefer the node of their holder.
     pub(crate) prefers_holder: bool,
     /// The value of [`READ_BY_ANNOTATION`].
@@ -188,6 +190,7 @@ impl LiveObject {
             is_replacing_pods: ready::is_replacing_pods(&kind.kind, &live),
             leads_to_gate: kind.kind == "Service" && live["spec"]["selector"][GATE_LABEL].is_string(),
             leads_to_shared_gate: kind.kind == "Service" && live["spec"]["selector"][GATE_LABEL] == SHARED_GATE,
+            has_balancer_class: live["spec"]["loadBalancerClass"].is_string(),
             prefers_holder: holder_node::is_preferred(&live),
             read_by: live["metadata"]["annotations"][READ_BY_ANNOTATION].as_str().map(Box::from),
             extra,

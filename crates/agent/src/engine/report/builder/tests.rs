@@ -43,7 +43,15 @@ fn tenant(id: u64) -> TenantIntent {
 }
 
 fn status<'a>(intent: &'a TenantIntent, seen: &'a TenantSeen, condition: &Condition) -> TenantStatus<'a> {
-    TenantStatus { intent, seen, condition: condition.clone(), class_digest: "c1a55", sleep_obstacle: None, unwritten_mark: None }
+    TenantStatus {
+        intent,
+        seen,
+        condition: condition.clone(),
+        class_digest: "c1a55",
+        sleep_obstacle: None,
+        late_backups: None,
+        unwritten_mark: None,
+    }
 }
 
 /// The status of a cluster in which no tenant is worked on.

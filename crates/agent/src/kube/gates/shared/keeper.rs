@@ -16,12 +16,14 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
+use super::blocks;
 use super::connection::attend;
 use super::objects::{MANAGED_BY, SLICE_MANAGER, apply, delete, read_slice, slice_body};
 use super::state::{Board, GatePod, SliceId, State};
 use crate::interpreter::Failed;
 use crate::kube::actions::Writer;
 use crate::kube::object::pods::SlimPod;
+use crate::kube::requests::call;
 use crate::watch_stream;
 
 /// A new pod changes the slices of all sleepers.
@@ -37,6 +39,14 @@ const NEEDS_JOIN: &str = "if the agent lacks a right or a namespace, run `roadst
 
 /// Runs until it is aborted.
 pub(super) async fn run(writer: Arc<Writer>, board: Arc<Board>) {
+    let groups = loop {
+        match call("the cluster's API groups", writer.client.list_api_groups()).await {
+            Ok(list) => break Vec::from_iter(list.groups.into_iter().map(|group| group.name)),
+            Err(error) => board.lock().problem = Some(error.to_string()),
+        }
+        sleep(CHECK_EVERY).await;
+    };
+    board.lock().needs_blocks = blocks::are_needed(&groups);
     let pods: Api<Pod> = Api::namespaced(writer.client.clone(), GATE_NAMESPACE);
     let of_agent = format!("{MANAGED_BY}={SLICE_MANAGER}");
     let slices = follow(Api::<EndpointSlice>::all(writer.client.clone()), &of_agent, &board, set_slice);

@@ -1,9 +1,10 @@
 //! The gate that all sleepers of the cluster share. A tenant's Services reach it through EndpointSlices that the agent writes, and each of
 //! their ports has a port of the gate to itself.
 //!
-//! Modules in reading order: `state` (what is wanted and what exists), `objects`, `connection` (to one pod), `keeper` (the pods and the
+//! Modules in reading order: `blocks` (the choice of ports), `state` (what is wanted and what exists), `objects`, `connection` (to one pod), `keeper` (the pods and the
 //! slices), this module (what the tasks of tenants call).
 
+mod blocks;
 mod state;
 mod objects;
 mod connection;
@@ -17,10 +18,10 @@ use roadstead_core::model::TenantId;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+pub use self::blocks::PORTS;
 pub(crate) use self::objects::SLICE_MANAGER;
-pub(super) use self::objects::{apply, delete, gate_policy, tenant_policy};
+pub(super) use self::objects::{apply, delete, gate_policies, tenant_policy};
 use self::state::Board;
-pub use self::state::PORTS;
 pub(super) use self::state::{Proof, State};
 use crate::kube::actions::Writer;
 

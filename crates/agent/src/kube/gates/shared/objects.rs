@@ -8,6 +8,7 @@ use roadstead_class::{
 };
 use serde_json::{Value, json};
 
+use super::blocks::{block_of, foreign_clients};
 use super::state::{Route, Slice, SliceId};
 use crate::interpreter::Failed;
 use crate::kube::object::forwarder::shared_gate_policy;
@@ -66,8 +67,7 @@ pub(super) fn workload(plan: &GatePlan) -> Vec<Value> {
         pod["imagePullSecrets"] = own["imagePullSecrets"].clone();
     }
     let tenants = json!({"to": [{"namespaceSelector": {"matchExpressions": [{"key": TENANT_LABEL, "operator": "Exists"}]}}]});
-    let dns: Value =
-        [53, 5353].iter().flat_map(|port| ["UDP", "TCP"].map(|protocol| json!({"protocol": protocol, "port": port}))).collect();
+    let egress = Vec::from_iter([&tenants].into_iter().chain(&plan.dns));
     let deployment = json!({
         "replicas": 2,
         "minReadySeconds": 10,
@@ -77,22 +77,33 @@ pub(super) fn workload(plan: &GatePlan) -> Vec<Value> {
     });
     let place = (GATE_NAMESPACE, GATE);
     vec![
-        policy(place, &json!({"podSelector": pods(), "policyTypes": ["Ingress", "Egress"], "egress": [tenants, {"ports": dns}]})),
+        policy(place, &json!({"podSelector": pods(), "policyTypes": ["Ingress", "Egress"], "egress": egress})),
         object("policy/v1", "PodDisruptionBudget", place, &json!({"maxUnavailable": 1, "selector": pods()})),
         object("apps/v1", "Deployment", place, &deployment),
     ]
 }
 
-/// Opens a tenant's ports of the gate to the clients that may reach the tenant itself. It is deleted with the tenant's namespace.
-pub(crate) fn gate_policy((namespace, uid): (&str, &str), ports: &[SharedPort], routes: &[Route]) -> Value {
-    let rule = |(port, route): (&SharedPort, &Route)| match &port.clients {
-        Value::Null => json!({"ports": tcp([route.port].into_iter())}),
-        clients => json!({"from": clients, "ports": tcp([route.port].into_iter())}),
+/// Opens a tenant's ports of the gate to the clients that may reach the tenant itself. The first policy is deleted with the tenant's
+/// namespace. The others open blocks, and belong to all tenants with a port there.
+pub(crate) fn gate_policies((namespace, uid): (&str, &str), ports: &[SharedPort], routes: &[Route]) -> Vec<Value> {
+    let opening = |name: &str, rules: Value| {
+        policy((GATE_NAMESPACE, name), &json!({"podSelector": pods(), "policyTypes": ["Ingress"], "ingress": rules}))
     };
-    let ingress: Value = ports.iter().zip(routes).map(rule).collect();
-    let mut policy = policy((GATE_NAMESPACE, namespace), &json!({"podSelector": pods(), "policyTypes": ["Ingress"], "ingress": ingress}));
-    policy["metadata"]["ownerReferences"] = json!([{"apiVersion": "v1", "kind": "Namespace", "name": namespace, "uid": uid}]);
-    policy
+    let rule = |clients: Option<&[Value]>, ports: Value| clients.map_or(json!({"ports": ports}), |it| json!({"from": it, "ports": ports}));
+    let (mut own, mut of_blocks) = (Vec::new(), Vec::new());
+    for (port, route) in ports.iter().zip(routes) {
+        let (clients, number) = (port.clients.as_array().map(Vec::as_slice), tcp([route.port].into_iter()));
+        let Some(block) = block_of(route.port, &route.audience) else {
+            own.push(rule(clients, number));
+            continue;
+        };
+        own.extend(clients.and_then(<[_]>::last).map(|tenant| json!({"from": [tenant], "ports": number})));
+        let range = json!([{"protocol": "TCP", "port": block.start, "endPort": block.end - 1}]);
+        of_blocks.push(opening(&format!("ports.{}", block.start), json!([rule(foreign_clients(port), range)])));
+    }
+    let mut own = opening(namespace, own.into());
+    own["metadata"]["ownerReferences"] = json!([{"apiVersion": "v1", "kind": "Namespace", "name": namespace, "uid": uid}]);
+    [vec![own], of_blocks].concat()
 }
 
 /// Lets the gate reach a tenant's pods, and lets these pods reach their own Services through the gate.

@@ -4,7 +4,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
-use std::ops::Range;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -16,10 +15,9 @@ use serde_json::Value;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
+use super::blocks::{self, Audience};
 use crate::kube::object::labels::parse_tenant;
 
-/// The gate's ports for tenants. They lie below those of outgoing connections, and above those of a node's own servers.
-pub const PORTS: Range<u16> = 20_000..30_000;
 /// A pod that has not reported for this time leaves the path, because nothing would wake the tenants whose requests it holds.
 const SILENT_AFTER: Duration = Duration::from_secs(10);
 
@@ -50,6 +48,8 @@ pub(crate) struct Route {
     pub(crate) port: u16,
     to: String,
     carries: Traffic,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) audience: Audience,
 }
 
 /// Namespace and name.
@@ -116,6 +116,8 @@ pub(crate) struct State {
     /// The objects of the gate itself; empty until a tenant needs it.
     pub(super) workload: Vec<Value>,
     pub(crate) proof: Proof,
+    /// See [`blocks`]. It is known before anything is listed.
+    pub(super) needs_blocks: bool,
     /// Why the gate cannot be started, watched or reached.
     pub(super) problem: Option<String>,
 }
@@ -142,15 +144,28 @@ impl State {
         self.tenants.contains_key(&id)
     }
 
-    /// Gives each port a port of the gate. A port keeps the one that it has. `None` if the gate has no free port.
+    fn audience(&self, port: &SharedPort) -> Audience {
+        self.needs_blocks.then(|| blocks::audience(port))
+    }
+
+    fn route_of(&self, id: TenantId, port: &SharedPort) -> Option<&Route> {
+        self.tenants.get(&id)?.routes.iter().find(|route| route.service == port.service && route.name == port.name)
+    }
+
+    /// Whether [`Self::route`] would replace one of the tenant's ports.
+    pub(crate) fn changes_ports(&self, id: TenantId, ports: &[SharedPort]) -> bool {
+        ports.iter().any(|port| self.route_of(id, port).is_some_and(|route| route.audience != self.audience(port)))
+    }
+
+    /// Gives each port a port of the gate. A port keeps the one that it has, unless its audience has changed. `None` if none is free.
     pub(crate) fn route(&mut self, id: TenantId, namespace: &str, ports: &[SharedPort]) -> Option<Vec<Route>> {
-        let mut taken: BTreeSet<u16> = self.tenants.values().flat_map(|tenant| &tenant.routes).map(|route| route.port).collect();
-        let known = self.tenants.get(&id).map_or(&[][..], |tenant| &tenant.routes);
-        // The search begins elsewhere for each tenant, so that a port rarely goes to another tenant while an entry still knows it.
-        let first = u16::try_from(id.0.wrapping_mul(7919) % u64::from(PORTS.end - PORTS.start)).ok()? + PORTS.start;
+        let all = self.tenants.values().flat_map(|tenant| &tenant.routes);
+        let mut taken: BTreeMap<u16, Audience> = all.map(|route| (route.port, route.audience.clone())).collect();
         let route = |it: &SharedPort| {
-            let own = known.iter().find(|route| route.service == it.service && route.name == it.name).map(|route| route.port);
-            let port = own.or_else(|| (first..PORTS.end).chain(PORTS.start..first).find(|port| taken.insert(*port)))?;
+            let audience = self.audience(it);
+            let own = self.route_of(id, it).filter(|route| route.audience == audience).map(|route| route.port);
+            let port = own.or_else(|| blocks::choose(&taken, &audience, id.0))?;
+            taken.insert(port, audience.clone());
             let carries = match it.carries {
                 Carries::Requests => Traffic::Requests,
                 Carries::Connections => Traffic::Connections,
@@ -163,9 +178,10 @@ impl State {
                 port,
                 to: it.to.clone(),
                 carries,
+                audience,
             })
         };
-        let routes: Vec<Route> = ports.iter().map(route).collect::<Option<_>>()?;
+        let routes: Vec<Route> = ports.iter().filter_map(route).collect();
         let tenant = self.tenants.entry(id).or_default();
         tenant.site.hold_s = tenant.site.hold_s.max(Limits::default().time.as_secs());
         if tenant.routes != routes {
@@ -174,7 +190,7 @@ impl State {
             (tenant.namespace, tenant.routes) = (namespace.to_owned(), routes.clone());
         }
         tenant.is_published.get_or_insert(self.slices.iter().flatten().any(|(_, slice)| slice.tenant == id));
-        Some(routes)
+        Some(routes).filter(|routes| routes.len() == ports.len())
     }
 
     /// Sets what the gate does with a known tenant's traffic.

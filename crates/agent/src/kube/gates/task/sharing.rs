@@ -18,7 +18,7 @@ use crate::interpreter::Failed;
 use crate::kube::actions::TenantWork;
 use crate::kube::errors;
 use crate::kube::gates::objects::Start;
-use crate::kube::gates::shared::{Proof, apply, delete, gate_policy, tenant_policy};
+use crate::kube::gates::shared::{Proof, apply, delete, gate_policies, tenant_policy};
 use crate::kube::gates::wish::{Wish, plan_of};
 use crate::kube::object::forwarder::shared_gate_policy;
 use crate::kube::object::managed_fields::MANAGER;
@@ -110,8 +110,8 @@ impl Task {
         self.sharing.prepared.take_if(|(known, _)| !Arc::ptr_eq(known, rendered) || !has_objects);
         self.sharing.refuted.take_if(|at| at.elapsed() >= PROOF.1);
         let has_other_ports = || plan.services.iter().any(|it| led.contains(&it.id) && !work.is_service_current(&it.id));
-        let is_outdated =
-            (self.sharing.prepared.is_none() || self.sharing.entered.is_none()) && (work.is_gate_outdated() || has_other_ports());
+        let is_outdated = (self.sharing.prepared.is_none() || self.sharing.entered.is_none())
+            && (work.is_gate_outdated() || has_other_ports() || self.shared.read(|it| it.has_slices(id) && it.changes_ports(id, ports)));
         if let Proof::Refuted(at) = self.shared.read(|gate| gate.proof)
             && at.elapsed() < PROOF.1
             && (led.is_empty() || self.sharing.unproved.is_some())
@@ -164,9 +164,9 @@ impl Task {
             self.shared.change(|gate| gate.route(id, &work.namespace, ports)).ok_or_else(|| errors::retry("it has no free port"))?;
         let uid = work.namespace_uid().ok_or_else(|| errors::retry("the tenant's namespace is gone"))?;
         let origins = || plan.objects.iter().filter(|it| it.id.name.starts_with(GATE_ORIGIN));
-        let of_gate = gate_policy((&work.namespace, &uid), ports, &routes);
+        let of_gate = gate_policies((&work.namespace, &uid), ports, &routes);
         let mut of_tenant = tenant_policy((&work.namespace, &id.to_string()), ports, &routes);
-        let all = json!([of_gate, of_tenant, Vec::from_iter(origins().map(|it| &it.body))]).to_string();
+        let all = json!([of_gate[0], of_tenant, Vec::from_iter(origins().map(|it| &it.body).chain(&of_gate[1..]))]).to_string();
         let (digest, known) = (blake3::hash(all.as_bytes()).to_hex().to_string(), work.live(&marker));
         // Otherwise a new agent would write the objects of all sleepers at once.
         if known.is_some_and(|live| live.managed.to_value()["metadata"]["annotations"][PREPARED] == digest)
@@ -175,7 +175,9 @@ impl Task {
             return Ok(());
         }
         work.writer.apply(&marker, &work.namespace, &of_tenant, MANAGER).await?;
-        apply(self.shared.client(), &of_gate).await?;
+        for policy in &of_gate {
+            apply(self.shared.client(), policy).await?;
+        }
         work.put_gate(origins()).await?;
         of_tenant["metadata"]["annotations"] = json!({PREPARED: digest});
         work.writer.apply(&marker, &work.namespace, &of_tenant, MANAGER).await.map(drop)
@@ -277,7 +279,7 @@ impl Task {
         if self.leave_path(work).await? < SPREADS_WITHIN + SETTLE || self.shared.read(|gate| !gate.is_listed() || gate.has_slices(id)) {
             return Ok(());
         }
-        delete(self.shared.client(), &gate_policy((&work.namespace, ""), &[], &[])).await?;
+        delete(self.shared.client(), &gate_policies((&work.namespace, ""), &[], &[])[0]).await?;
         work.remove_shared_gate().await?;
         self.shared.change(|gate| gate.let_go(id));
         Ok(())
