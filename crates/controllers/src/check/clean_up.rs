@@ -90,7 +90,7 @@ impl Run {
     async fn remove(&self, run: &str) -> Option<Finding> {
         let within = self.options.within.max(MIN_REMOVAL_TIMEOUT);
         let removed = async {
-            if run != self.name || self.options.move_to.is_some() {
+            if run != self.name || self.options.tries_everything {
                 until(within, || self.remove_from_service(run)).await?;
             }
             until(within, || self.remove_from_cluster(run)).await
@@ -98,7 +98,7 @@ impl Run {
         removed.await.err().map(|why| Finding::warning(CHECK, why, "look for the cause with `describe`, and run the check again"))
     }
 
-    async fn remove_from_service(&self, run: &str) -> Result<(), String> {
+    pub(super) async fn remove_from_service(&self, run: &str) -> Result<(), String> {
         let version = id_of(run).unwrap_or_default().to_owned();
         match self.service.tenant(run, false).await {
             Ok(tenant)

@@ -63,7 +63,7 @@ impl Run {
     }
 
     /// The outer error may pass; the inner one is final.
-    async fn address(&self) -> Result<Result<String, Finding>, String> {
+    pub(super) async fn address(&self) -> Result<Result<String, Finding>, String> {
         let status = if let TrafficEntry::Gateway { name, namespace } = &self.site.entry {
             let route = self.status((GATEWAYS, "HTTPRoute", "httproutes"), &self.name, ROUTE).await?;
             let answers: Vec<&Value> = items(&route["parents"]).iter().map(|parent| condition(parent, "Accepted")).collect();

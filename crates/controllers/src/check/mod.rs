@@ -1,18 +1,21 @@
-//! Tries what Roadstead needs in a cluster, with a small tenant that the placement service does not know. Only a move needs a tenant of
-//! the service.
+//! Tries what Roadstead needs in a cluster, with a small tenant that the placement service does not know. What only the agent can do is
+//! tried with tenants of the service.
 //!
-//! In reading order: `finding` (a result), `volumes` and `run` (the input), `sample` (the class), `pods` (reads their outcomes), `movers`,
-//! `storage`, `entry`, `policies` and `moves` (the checks), `clean_up`, this module (their order), `rented` (for `roadstead spill`).
+//! In reading order: `finding` (a result), `volumes` and `run` (the input), `sample` (the class), `pods` (reads their outcomes), `placed`
+//! (a tenant of the service), `movers`, `storage`, `entry`, `policies`, `serving` and `moves` (the checks), `clean_up`, this module
+//! (their order), `rented` (for `roadstead spill`).
 
 mod finding;
 mod volumes;
 mod run;
 mod sample;
 mod pods;
+mod placed;
 mod movers;
 mod storage;
 mod entry;
 mod policies;
+mod serving;
 mod moves;
 mod clean_up;
 pub(crate) mod rented;
@@ -51,8 +54,8 @@ impl Run {
                     false => "let the cluster admit tenants' namespaces and pods, and let a node with room pull the agent's image",
                 };
                 findings.push(self.report(Finding { has_old_image, ..Finding::failed("tenant", String::from(failure), remedy) }));
-                let rest = ["dns", "network-policies", "entry", "certificate", "relay", "movers", "storage", "move"];
-                findings.extend(rest.map(|check| Finding::needs(check, "tenant")));
+                let rest = ["dns", "network-policies", "entry", "certificate", "relay", "movers", "storage"];
+                findings.extend(rest.into_iter().chain(serving::CHECKS).chain(["move"]).map(|check| Finding::needs(check, "tenant")));
                 return findings;
             }
         };
@@ -65,6 +68,9 @@ impl Run {
             Box::pin(self.movers_and_storage(&rendered)),
         );
         findings.extend([vec![dns, policies], entry, vec![relay], storage].concat());
+        if self.options.tries_everything {
+            findings.extend(Box::pin(self.serve_and_restore(&rendered, &findings)).await);
+        }
         let moved = Box::pin(self.move_and_return(&findings)).await;
         findings.push(self.report(moved));
         findings

@@ -1,15 +1,12 @@
 //! Moves a tenant of the placement service to another cluster, and back.
-//!
-//! The tenant never waits for a place, because room might be rented for a waiting tenant.
 
 use roadstead_api::v1;
 use roadstead_api::v1::control_migration_request::Action;
 use roadstead_client::{ErrorKind, request_id, send};
-use roadstead_documents::tenant::TenantSpec;
-use serde_json::json;
+use serde_json::Value;
 
 use super::finding::{Finding, Verdict};
-use super::run::{OWNER, Run, text, until};
+use super::run::{Run, text, until};
 use super::sample::WEB;
 
 const CHECK: &str = "move";
@@ -34,10 +31,13 @@ impl Run {
 
     async fn travel(&self, other: &str) -> Result<(), String> {
         let (home, within) = (self.site.cluster.as_str(), self.options.within);
-        let namespace = self.place().await?;
-        until(within, || self.copy_pull_secret(&namespace)).await?;
-        until(within, || self.runs()).await?;
-        self.outcome(&namespace, WEB).await?;
+        // The tenant of the earlier checks has the same name.
+        until(within, || self.remove_from_service(&self.name)).await?;
+        self.put_class(&self.moving_class()?).await.map_err(text)?;
+        let mut spec = self.pinned_spec();
+        let namespace = self.start(&spec).await?;
+        spec["constraints"]["cluster"] = Value::Null;
+        self.update(&spec).await?;
         let request =
             v1::MoveTenantRequest { request_id: request_id(), name: self.name.clone(), to: other.to_owned(), ..Default::default() };
         send!(self.service, "move the tenant", migration, move_tenant, request).map_err(text)?;
@@ -51,34 +51,6 @@ impl Run {
             return Ok(());
         }
         Err(format!("data was lost: after the return, the volumes have only the writes of these stays: {}", visited.join(", ")))
-    }
-
-    /// Creates the class and the tenant. Returns the tenant's namespace.
-    async fn place(&self) -> Result<String, String> {
-        let class = Some(self.moving_class()?.to_wire(OWNER));
-        let request = v1::PutClassRequest { request_id: request_id(), class, dry_run: false, skip_newest: true, from_backup: false };
-        send!(self.service, "create the class", fleet, put_class, request).map_err(text)?;
-        let spec = |cluster: Option<&str>| {
-            let constraints = json!({"cluster": cluster, "tolerations": [{}]});
-            let spec = json!({"owner": OWNER, "class": format!("{OWNER}@{}", self.id), "constraints": constraints});
-            serde_json::from_value::<TenantSpec>(spec).map(|spec| Some(v1::TenantSpec::from(&spec))).map_err(text)
-        };
-        let (name, pinned, free) = (self.name.clone(), spec(Some(&self.site.cluster))?, spec(None)?);
-        let request =
-            v1::PlaceTenantRequest { request_id: request_id(), name: name.clone(), spec: pinned, wait: Some(false), dry_run: false };
-        send!(self.service, "place the tenant", placement, place_tenant, request).map_err(text)?;
-        let request = v1::UpdateTenantRequest { request_id: request_id(), name, spec: free, ..Default::default() };
-        send!(self.service, "let the tenant leave its cluster", placement, update_tenant, request).map_err(text)?;
-        let uid = self.service.tenant(&self.name, false).await.map_err(text)?.uid;
-        Ok(format!("{}-{uid}", self.name))
-    }
-
-    async fn runs(&self) -> Result<(), String> {
-        let status = self.service.tenant(&self.name, false).await.map_err(text)?.status.unwrap_or_default();
-        if status.phase() == v1::Phase::Running {
-            return Ok(());
-        }
-        Err(format!("the agent has not started the tenant: {}", status.trouble.map_or(status.reason, |trouble| trouble.why)))
     }
 
     /// Waits until the tenant is ready in `target`. Each stage is a step with its own time limit.

@@ -35,7 +35,7 @@ pub struct Options {
     pub domain: Option<String>,
     /// Time limit of each step.
     pub within: Duration,
-    /// Whether network policies are tried, and storage that no class uses.
+    /// Whether network policies are tried, storage that no class uses, and what needs a tenant of the placement service.
     pub tries_everything: bool,
     /// Receives lines for people while the checks run.
     pub progress: fn(&str),
@@ -52,7 +52,7 @@ pub struct Run {
     pub(super) untried_storage: Vec<Finding>,
     /// Random, so that runs at the same time do not disturb each other.
     pub(super) id: TenantId,
-    /// Name of the run, of its tenant's namespace, and of the tenant that moves.
+    /// Name of the run, of its tenant's namespace, and of its tenants in the placement service.
     pub(super) name: String,
     /// The namespace for pods to which a tenant's network policies must not apply.
     pub(super) outside: String,

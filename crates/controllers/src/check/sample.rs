@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use roadstead_agent::trial::{PORT, Trial};
-use roadstead_class::{PULL_SECRET, Rendered, render};
+use roadstead_class::{PULL_SECRET, Rendered, Site, render};
 use roadstead_core::model::intent::{TenantIntent, VolumeIntent};
 use roadstead_core::model::{Owner, Revision, Role, ShardId, VolumeSpec};
 use roadstead_core::reconcile::Part;
@@ -15,8 +15,11 @@ use super::volumes::Volume;
 
 /// Name of the tenant's first Deployment, of its Service and of its account.
 pub(super) const WEB: &str = "web";
+/// The Deployment with the volumes, in the tenant that serves requests.
+pub(super) const WRITER: &str = "writer";
 /// The label by which a check finds its pod.
 pub(super) const POD_LABEL: &str = "roadstead.dev/trial";
+const CLUSTER: &str = "{{ cluster }}";
 /// What each pod requests.
 const MILLICORES: u64 = 50;
 const MEMORY_BYTES: u64 = 128 << 20;
@@ -27,6 +30,13 @@ const USER: u32 = 65532;
 pub(super) fn set_trial(container: &mut Value, trial: &Trial) {
     (container["command"], container["args"]) = (json!(["roadstead", "probe"]), json!(["try", json!(trial).to_string()]));
     container["terminationMessagePolicy"] = json!("FallbackToLogsOnError");
+}
+
+fn service() -> Value {
+    // Without this annotation, GKE's Ingress may need a NodePort.
+    let metadata = json!({"name": WEB, "annotations": {"cloud.google.com/neg": r#"{"ingress": true}"#}});
+    let spec = json!({"selector": {POD_LABEL: WEB}, "ports": [{"port": 80, "targetPort": PORT}]});
+    json!({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec})
 }
 
 fn folder(volume: &Volume) -> PathBuf {
@@ -63,12 +73,17 @@ impl Run {
         }})
     }
 
-    /// A Deployment whose pod appends the name of its cluster to a file in each volume.
-    fn writer(&self, name: &str, volumes: &[Volume]) -> Value {
-        self.deployment(name, &Trial::Append { folders: volumes.iter().map(folder).collect(), word: "{{ cluster }}".to_owned() }, volumes)
+    /// A Deployment whose pod appends a word to a file in each volume.
+    fn writer(&self, name: &str, volumes: &[Volume], word: &str) -> Value {
+        self.deployment(name, &Trial::Append { folders: volumes.iter().map(folder).collect(), word: word.to_owned() }, volumes)
     }
 
-    fn class(&self, mut objects: Vec<Value>, network: &Value) -> Result<ClassSpec, String> {
+    fn network(&self) -> Value {
+        json!({"expose": {"service": WEB, "port": 80, "https": self.options.domain.is_none().then_some(false)}})
+    }
+
+    /// `more` has further fields of the class.
+    fn class(&self, mut objects: Vec<Value>, more: &Value) -> Result<ClassSpec, String> {
         let pods = objects.len() as u64;
         let mut account = json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": WEB}});
         if self.site.has_pull_secret {
@@ -80,29 +95,41 @@ impl Run {
         let size = |pods: u64| json!({"cpu": format!("{}m", pods * MILLICORES), "memory": format!("{}Mi", (pods * MEMORY_BYTES) >> 20)});
         let mut requests = size(pods);
         (requests["pods"], requests["largestPod"]) = (json!(pods), size(1));
-        let class = json!({
-            "version": self.id.to_string(), "podSecurity": "restricted", "requests": requests, "network": network,
+        let mut class = json!({
+            "version": self.id.to_string(), "podSecurity": "restricted", "requests": requests,
             "volumes": self.volumes.iter().map(volume).collect::<Value>(), "manifests": objects.iter().enumerate().map(file).collect::<Value>(),
         });
+        more.as_object().into_iter().flatten().for_each(|(field, value)| class[field] = value.clone());
         serde_json::from_value(class).map_err(text)
     }
 
     /// The class of the tenant that moves: one pod with all volumes.
     pub(super) fn moving_class(&self) -> Result<ClassSpec, String> {
-        self.class(vec![self.writer(WEB, &self.volumes)], &Value::Null)
+        self.class(vec![self.writer(WEB, &self.volumes, CLUSTER)], &Value::Null)
+    }
+
+    /// The class of the tenant that serves requests and is restored. Another value of `round` replaces its pods.
+    pub(super) fn serving_class(&self, is_exposed: bool, sleeps: bool) -> Result<ClassSpec, String> {
+        let mut workloads = [self.deployment(WEB, &Trial::Start, &[]), self.writer(WRITER, &self.volumes, "{{ values.round }}")];
+        workloads
+            .iter_mut()
+            .for_each(|it| it["spec"]["template"]["metadata"]["annotations"]["round"] = json!("{{ values.round | string }}"));
+        let mut more = json!({"values": {"properties": {"round": {"type": "integer", "default": 1}}}});
+        if is_exposed {
+            more["network"] = self.network();
+            more["network"]["expose"]["timeout"] = json!("75s");
+        }
+        if sleeps {
+            more["sleep"] = json!({"after": "1h"});
+        }
+        self.class([&[service()], &workloads[..]].concat(), &more)
     }
 
     /// Renders the tenant as the agent would. Each volume has its own pod, so that one kind of storage cannot hold up other checks.
     pub(super) fn render(&self) -> Result<Rendered, String> {
-        let service = json!({"selector": {POD_LABEL: WEB}, "ports": [{"port": 80, "targetPort": PORT}]});
-        // Without this annotation, GKE's Ingress may need a NodePort.
-        let metadata = json!({"name": WEB, "annotations": {"cloud.google.com/neg": r#"{"ingress": true}"#}});
-        let mut objects = vec![
-            json!({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": service}),
-            self.deployment(WEB, &Trial::Resolve { name: WEB.to_owned() }, &[]),
-        ];
-        objects.extend(self.volumes.chunks(1).map(|one| self.writer(&one[0].name, one)));
-        let network = json!({"expose": {"service": WEB, "port": 80, "https": self.options.domain.is_none().then_some(false)}});
+        let mut objects = vec![service(), self.deployment(WEB, &Trial::Resolve { name: WEB.to_owned() }, &[])];
+        objects.extend(self.volumes.chunks(1).map(|one| self.writer(&one[0].name, one, CLUSTER)));
+        let network = json!({"network": self.network()});
         let class = self.class(objects, &network)?.parsed(OWNER).map_err(|found| found.iter().map(text).collect::<Vec<_>>().join("; "))?;
         let class = class.expect("the names of the class and its volumes are valid");
         let volume = |it: &VolumeSpec| VolumeIntent { name: it.name.clone(), size: it.size, storage: it.storage.clone(), uid: None };
@@ -133,7 +160,7 @@ impl Run {
             secrets: Default::default(),
             copy: None,
         };
-        render(&class, &tenant, &self.site).map_err(text)
+        render(&class, &tenant, &Site { forwarder_image: Some(self.image().to_owned()), ..self.site.clone() }).map_err(text)
     }
 
     /// Creates the claim and the class's objects that have this name.
