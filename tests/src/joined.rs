@@ -1,13 +1,12 @@
 //! Joins whole clusters to a placement service with `roadstead join`. As in production, the agent runs in pods of a Deployment.
 
-use std::collections::BTreeSet;
 use std::path::Path;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use k8s_openapi::api::apps::v1::Deployment;
-use k8s_openapi::api::core::v1::{Pod, Secret};
+use k8s_openapi::api::core::v1::Secret;
 use kube::Api;
-use kube::api::{ListParams, Patch, PatchParams};
+use kube::api::{Patch, PatchParams};
 use serde_json::json;
 
 use crate::cli;
@@ -25,44 +24,17 @@ pub const AGENT: &str = "roadstead-agent";
 /// Joins a cluster that is declared as `name`, and starts the agent's pods. `flags` are further flags of `roadstead join`. Returns the
 /// output of this command.
 ///
-/// The pods get the API server's address from environment variables, because pods of a [`WholeCluster`] cannot reach Services.
-///
 /// # Errors
 /// If joining fails.
 pub async fn join(cluster: &WholeCluster, group: &Group, name: &str, flags: &[&str]) -> Result<String> {
     cluster.import_agent(IMAGE, binary()?)?;
-    // No pod may start without the API server's address.
-    cluster.let_pods_start(false).await?;
     let kubeconfig = cluster.plane().kubeconfig().display().to_string();
     let servers: Vec<String> = group.replicas.iter().map(|replica| replica.client.to_string()).collect();
     let mut arguments = vec!["join", name, "--from-service", "--apply", "--kubeconfig", &kubeconfig, "--image", IMAGE];
     arguments.extend(servers.iter().flat_map(|server| ["--server", server]));
     arguments.extend(flags);
     // Retry, because a new group supports join tokens only after its members have agreed on a higher feature level.
-    let output = until(&format!("{name} joins"), || async { cli::run(group, 1, &arguments) }).await?;
-
-    let client = cluster.plane().client().await?;
-    let deployments: Api<Deployment> = Api::namespaced(client.clone(), SYSTEM);
-    let replicas = deployments.get(AGENT).await?.spec.and_then(|spec| spec.replicas).context("a Deployment has no replicas")?;
-    let address = cluster.plane().address();
-    let environment = json!([
-        {"name": "KUBERNETES_SERVICE_HOST", "value": address.ip().to_string()},
-        {"name": "KUBERNETES_SERVICE_PORT", "value": address.port().to_string()},
-    ]);
-    let container = json!({"name": "agent", "env": environment});
-    let patch = json!({"spec": {"replicas": 0, "template": {"spec": {"containers": [container]}}}});
-    deployments.patch(AGENT, &PatchParams::default(), &Patch::Strategic(patch)).await?;
-    let (pods, own) = (Api::<Pod>::namespaced(client, SYSTEM), ListParams::default().labels(&format!("app.kubernetes.io/name={AGENT}")));
-    until("the pods without the address are gone", || async {
-        let names: BTreeSet<Option<String>> = pods.list(&own).await?.into_iter().map(|pod| pod.metadata.name).collect();
-        ensure!(names.is_empty(), "{names:?} exist");
-        Ok(())
-    })
-    .await?;
-    let patch = json!({"spec": {"replicas": replicas}});
-    deployments.patch(AGENT, &PatchParams::default(), &Patch::Merge(patch)).await?;
-    cluster.let_pods_start(true).await?;
-    Ok(output)
+    until(&format!("{name} joins"), || async { cli::run(group, 1, &arguments) }).await
 }
 
 /// Returns the arguments of the container in the agent's pods. Writes the files that the pods would mount to a folder, and changes the

@@ -1,11 +1,10 @@
-//! `roadstead check` in whole clusters. The nodes enforce no network policies, so routing rules do that for the healthy cluster.
+//! `roadstead check` in whole clusters.
 
 use std::net::SocketAddr;
 use std::process::Command;
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
-use roadstead_agent::probe::{DIALER, NO_EGRESS_PORT, NO_INGRESS_PORT};
 use roadstead_tests::group::{Group, Options, binary};
 use roadstead_tests::process::{Process, free_address, retried, until};
 use roadstead_tests::testbed::{CSI_DRIVER, CSI_STORAGE_CLASS, CsiDriver, Entry, EntryKind, WholeCluster};
@@ -23,7 +22,7 @@ struct World {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn check_passes_a_healthy_cluster_finds_each_fault_and_leaves_nothing() -> Result<()> {
-    let (red, blue) = tokio::try_join!(WholeCluster::start_with_dns("red"), WholeCluster::start_with_dns("blue"))?;
+    let (red, blue) = tokio::try_join!(WholeCluster::start("red"), WholeCluster::start("blue"))?;
     let address = red.plane().address().ip();
     let group = Group::issuing_with(1, Options { address: Some(address), ..Options::default() }).await?;
     let mut world = World { red, blue, group };
@@ -49,14 +48,18 @@ async fn check_passes_a_healthy_cluster_finds_each_fault_and_leaves_nothing() ->
     cli::run(group, 1, &["cordon", "red"])?;
 
     world.another_clusters_kubeconfig_is_refused()?;
-    world.a_healthy_cluster_passes(&[DOMAIN], &["move"]).await?;
+    world.a_healthy_cluster_passes(&[DOMAIN], &["gate", "sleep", "backup", "restore", "move"]).await?;
     cli::run(group, 1, &["uncordon", "red"])?;
     world.interrupt(red, Signal::KILL).await?;
-    tokio::try_join!(world.a_healthy_cluster_passes(&["--move-to=blue"], &["certificate"]), world.interrupt(blue, Signal::INT))?;
+    tokio::try_join!(
+        world.a_healthy_cluster_passes(&["--move-to=blue"], &["certificate", "sleep", "backup", "restore"]),
+        world.interrupt(blue, Signal::INT)
+    )?;
     until("all disks are deleted", || async { driver.all()?.is_empty().then_some(()).context("some are left") }).await?;
 
     drop((relay_process, blue_entry, blue_driver));
     world.blue.stop_dns();
+    world.blue.stop_enforcing_policies();
     world.blue.kubectl(&["label", "--overwrite", "namespace", "roadstead-movers", "pod-security.kubernetes.io/enforce=baseline"])?;
     // In `blue`, the refusal of movers would hide the missing relay.
     let in_blue = [
@@ -68,7 +71,8 @@ async fn check_passes_a_healthy_cluster_finds_each_fault_and_leaves_nothing() ->
         ("movers", "PodSecurity"),
         ("storage/testbed-csi", "external provisioner"),
     ];
-    let in_red = [("network-policies", "not enforced"), ("certificate", "trusted certificate"), ("relay", "Connection refused")];
+    cli::run(&world.group, 1, &["cordon", "red"])?;
+    let in_red = [("certificate", "trusted certificate"), ("relay", "Connection refused")];
     tokio::try_join!(world.finds(&world.blue, &[], &in_blue), world.finds(&world.red, &["--domain=other.example"], &in_red)).map(drop)
 }
 
@@ -130,10 +134,7 @@ impl World {
 
     async fn a_healthy_cluster_passes(&self, flags: &[&str], skipped: &[&str]) -> Result<()> {
         let flags = [flags, &["--within=5m"]].concat();
-        let (code, table) = tokio::select! {
-            ended = self.check(&self.red, &flags) => ended?,
-            Err(error) = enforce_policies(&self.red, namespaces(&self.red)?) => return Err(error),
-        };
+        let (code, table) = self.check(&self.red, &flags).await?;
         let others: Vec<_> =
             table.lines().skip(1).filter(|row| !row.contains(" Passed ")).filter_map(|row| row.split(' ').next()).collect();
         ensure!(code == Some(0) && others == skipped && table.contains("files/kept"), "{table}");
@@ -176,21 +177,4 @@ impl World {
 
 fn namespaces(cluster: &WholeCluster) -> Result<String> {
     cluster.kubectl(&["get", "namespaces", "--selector=roadstead.dev/check", "--output=name"])
-}
-
-/// Closes the two denied ports for the next check's dialer. `earlier` names the namespaces of other checks.
-async fn enforce_policies(cluster: &WholeCluster, earlier: String) -> Result<()> {
-    let pods = kube::Api::<k8s_openapi::api::core::v1::Pod>::all(cluster.plane().client().await?);
-    let network = until("the dialer has an address", || async {
-        let dialers = pods.list(&kube::api::ListParams::default().fields(&format!("metadata.name={DIALER}"))).await?;
-        let is_new = |namespace: &String| namespace != joined::SYSTEM && !earlier.contains(namespace);
-        let dialer = dialers.into_iter().find(|pod| pod.metadata.namespace.as_ref().is_some_and(is_new));
-        cluster.network_of(&dialer.and_then(|pod| pod.status?.pod_ip).context("it has none")?)
-    })
-    .await?;
-    for port in [NO_INGRESS_PORT, NO_EGRESS_PORT] {
-        let rule = format!("ip rule add ipproto tcp dport {port} prohibit");
-        ensure!(Command::new("nsenter").arg(format!("--net={}", network.display())).args(rule.split(' ')).status()?.success(), "{rule}");
-    }
-    Ok(())
 }

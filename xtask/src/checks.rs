@@ -28,8 +28,17 @@ const SIMULATIONS: &str = "simulations";
 /// Suites that need a control plane of Kubernetes, slowest first.
 const CONTROL_PLANE_TESTS: [&str; 6] = ["interpreter", "agent_certificates", "join", "testbed", "inventory", "cluster_profiles"];
 /// Suites that also need nodes with real pods, slowest first.
-const NODE_TESTS: [&str; 8] =
-    ["real_clusters", "installed", "agent_pods", "network_policies", "spillover", "clusters_up", "stop_commands", "whole_clusters"];
+const NODE_TESTS: [&str; 9] = [
+    "real_clusters",
+    "provider",
+    "installed",
+    "agent_pods",
+    "network_policies",
+    "spillover",
+    "clusters_up",
+    "stop_commands",
+    "whole_clusters",
+];
 
 /// The step that other steps wait for.
 const BUILD: &str = "build";
@@ -84,7 +93,7 @@ const CHECKS: [Check; 27] = [
     Check { name: "advisories", what: "known vulnerabilities of dependencies", slow: false, lane: Lane::Computes, body: advisories },
     Check { name: "simulations", what: "some hundred seeds of the simulator, and its planted faults; `cargo xtask simulate` runs thousands", slow: true, lane: Lane::Computes, body: simulations },
     Check { name: "tools", what: "the programs of Kubernetes, built once from their sources", slow: true, lane: Lane::Kubernetes, body: kubernetes_tools },
-    Check { name: "kubernetes", what: "tests with real Kubernetes", slow: true, lane: Lane::Kubernetes, body: kubernetes },
+    Check { name: "kubernetes", what: "tests with real Kubernetes, among them sleep, adoption, a move and a failover in one pair of clusters", slow: true, lane: Lane::Kubernetes, body: kubernetes },
     Check { name: MOVING, what: "moves, backups and sleep in local clusters", slow: true, lane: Lane::Kubernetes, body: moving },
     Check { name: CERTIFICATES, what: "certificates from cert-manager and an ACME server; runs only if it is named", slow: true, lane: Lane::Kubernetes, body: certificates },
     Check { name: PLATFORMS, what: "the providers' classes, external-dns, Traefik, IPv6, traits of OpenShift, and the faults that `check` finds; runs only if it is named", slow: true, lane: Lane::Kubernetes, body: platforms },
@@ -227,8 +236,10 @@ fn unit(step: &Step, built: &Built) -> Result<Outcome> {
     let all = built.suites(step)?;
     let unit = all.iter().filter(|binary| binary.kind == Kind::Unit).cloned().collect();
     // A test that lacks one of these programs reports itself as not run.
-    let _missing = (tools::file_systems(step)?, tools::skopeo(step)?);
-    rust_tests::run(step, unit, 1, |_| {})
+    let _missing = (tools::file_systems(step)?, tools::skopeo(step)?, tools::nginx(step)?, tools::restic(step)?);
+    let path =
+        std::env::join_paths(std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default()).chain([tools::folder().join("bin")]))?;
+    rust_tests::run(step, unit, 1, |test| _ = test.env("PATH", &path))
 }
 
 fn integration(step: &Step, built: &Built) -> Result<Outcome> {
@@ -259,6 +270,7 @@ fn moving(step: &Step, built: &Built) -> Result<Outcome> {
 fn kubernetes_tools(step: &Step, _: &Built) -> Result<Outcome> {
     let installed =
         tools::kubernetes(step)?.and(tools::storage(step)?).and(tools::entry(step)?).and(tools::cluster_api(step)?).and(tools::helm(step)?);
+    let installed = installed.and(tools::snapshots(step)?).and(tools::s3_server(step)?);
     Ok(installed.map_or_else(Outcome::Missing, |_| Outcome::ok("")))
 }
 
@@ -268,7 +280,8 @@ fn kubernetes(step: &Step, built: &Built) -> Result<Outcome> {
     }
     let mut suites = built.named(step, &CONTROL_PLANE_TESTS)?;
     let for_nodes = tools::node(step)?.and(tools::wordpress(step)?).and(tools::storage(step)?).and(tools::entry(step)?);
-    match for_nodes.and(tools::cluster_api(step)?).and(tools::helm(step)?) {
+    let for_backups = tools::snapshots(step)?.and(tools::restic(step)?).and(tools::s3_server(step)?);
+    match for_nodes.and(for_backups).and(tools::cluster_api(step)?).and(tools::helm(step)?) {
         // The slowest suite without nodes stays first, because it would otherwise end the step alone.
         Ok(_) => suites.splice(1..1, built.named(step, &NODE_TESTS)?).for_each(drop),
         Err(why) => step.part_missing(format!("tests with nodes: {why}")),

@@ -7,6 +7,7 @@
 //! `roadstead ui`), [`clusters`] (real clusters to try a change by hand).
 
 mod command;
+mod durations;
 mod step;
 mod summary;
 mod tools;

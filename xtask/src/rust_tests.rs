@@ -4,10 +4,12 @@ use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::{Mutex, PoisonError};
+use std::time::Instant;
 
 use anyhow::{Result, ensure};
 
 use crate::command::{cargo, command, output};
+use crate::durations;
 use crate::step::{Outcome, Step};
 
 /// Lines of output that the summary shows: for one failed test, and for all failed tests together.
@@ -117,11 +119,15 @@ pub(crate) fn run_command(step: &Step, name: &str, test: &mut Command) -> Result
 
 fn run_one(step: &Step, name: &str, test: &mut Command) -> Result<Results> {
     let (mut results, mut output) = (Results::default(), format!("--- {name}\n"));
+    let threads = test.get_envs().find(|(name, _)| *name == "RUST_TEST_THREADS").and_then(|(_, value)| value?.to_str()?.parse().ok());
+    let (began, mut ends) = (Instant::now(), Vec::new());
     let is_good = step.run_lines(test, |line| {
         results.read(line);
+        ends.extend(durations::ended_test(line).map(|test| (began.elapsed(), test.to_owned())));
         output.extend([line, "\n"]);
         Ok(())
     })?;
+    step.add_durations(durations::of_tests(&ends, threads.unwrap_or(std::thread::available_parallelism()?.get())));
     // Write the output in one piece, so that the output of concurrent binaries is not mixed.
     step.log(&output)?;
     if !is_good && results.failed == 0 {

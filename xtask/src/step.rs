@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
@@ -43,6 +43,7 @@ pub(crate) struct Step {
     /// Whether commands use only processor time that other processes leave.
     in_background: AtomicBool,
     missing: Mutex<Vec<String>>,
+    durations: Mutex<Vec<(Duration, String)>>,
 }
 
 impl Step {
@@ -58,6 +59,7 @@ impl Step {
             verbose,
             in_background: AtomicBool::new(false),
             missing: Mutex::default(),
+            durations: Mutex::default(),
         })
     }
 
@@ -73,6 +75,15 @@ impl Step {
             lines.lines().for_each(|line| println!("{} | {line}", self.name));
         }
         Ok(())
+    }
+
+    pub(crate) fn add_durations(&self, tests: Vec<(Duration, String)>) {
+        self.durations.lock().unwrap_or_else(PoisonError::into_inner).extend(tests);
+    }
+
+    /// How long each test of this step has taken.
+    pub(crate) fn durations(&self) -> Vec<(Duration, String)> {
+        self.durations.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Notes that a part of this step cannot run on this machine, for the same reasons as [`Outcome::Missing`].

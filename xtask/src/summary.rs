@@ -2,7 +2,7 @@
 
 use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
@@ -10,6 +10,8 @@ use crate::step::{Outcome, Step};
 
 /// Number of lines that are printed from the end of a failed step's log.
 const SHOWN_LINES: usize = 80;
+/// Number of tests whose times the summary shows.
+const DEAREST: usize = 10;
 
 /// All steps of one run. Several threads may run steps at the same time.
 pub(crate) struct Summary {
@@ -24,6 +26,7 @@ struct Results {
     failures: Vec<String>,
     missing: Vec<String>,
     by_design: Vec<String>,
+    durations: Vec<(Duration, String)>,
 }
 
 impl Summary {
@@ -43,6 +46,7 @@ impl Summary {
         let seconds = started.elapsed().as_secs_f64();
         let log = step.log_path().to_owned();
         let mut results = self.results();
+        results.durations.extend(step.durations().into_iter().map(|(took, test)| (took, format!("{name}: {test}"))));
         results.missing.extend(step.missing_parts().into_iter().map(|what| format!("{name}: {what}")));
         match outcome {
             Outcome::Passed { count, note } => {
@@ -81,6 +85,10 @@ impl Summary {
     pub(crate) fn print(self) -> bool {
         let mut results = self.results.into_inner().unwrap_or_else(PoisonError::into_inner);
         println!();
+        results.durations.sort();
+        for (took, test) in results.durations.iter().rev().take(DEAREST) {
+            println!("{:>5} s  {test}", took.as_secs());
+        }
         for line in &results.by_design {
             println!("left out by design: {line}");
         }

@@ -68,10 +68,11 @@ const KUBERNETES_PACKAGES: [&str; 3] = ["kubernetes-server", "kubernetes-node", 
 /// The Go module that builds all these programs. With one module, Go compiles their common dependencies once.
 const GO_MODULE: &str = "xtask/tools/kubernetes";
 const ETCD: GoProgram = GoProgram { name: "etcd", package: "./etcd", module: "go.etcd.io/etcd/server/v3", version: &["--version"] };
-const KUBERNETES: [GoProgram; 6] = [
+const KUBERNETES: [GoProgram; 7] = [
     of_kubernetes("kube-apiserver", "k8s.io/kubernetes/cmd/kube-apiserver"),
     of_kubernetes("kube-controller-manager", "k8s.io/kubernetes/cmd/kube-controller-manager"),
     of_kubernetes("kube-scheduler", "k8s.io/kubernetes/cmd/kube-scheduler"),
+    of_kubernetes("kube-proxy", "k8s.io/kubernetes/cmd/kube-proxy"),
     of_kubernetes("kubelet", "k8s.io/kubernetes/cmd/kubelet"),
     GoProgram { version: &["version", "--client"], ..of_kubernetes("kubectl", "k8s.io/kubernetes/cmd/kubectl") },
     ETCD,
@@ -79,8 +80,9 @@ const KUBERNETES: [GoProgram; 6] = [
 /// Packages whose variables hold the version of Kubernetes.
 const STAMPED: [&str; 2] = ["k8s.io/component-base/version", "k8s.io/client-go/pkg/version"];
 
-const STORAGE_MODULE: &str = "xtask/tools/storage";
-/// The programs of [`STORAGE_MODULE`], without those for snapshots.
+/// The Go module with the plugins for storage and network policies. They need newer libraries than this version of Kubernetes.
+const PLUGINS_MODULE: &str = "xtask/tools/plugins";
+/// The programs of [`PLUGINS_MODULE`] for volumes, without those for snapshots.
 const STORAGE_PROGRAMS: [&str; 4] = [
     "./testbed-csi",
     "github.com/kubernetes-csi/external-attacher/v4/cmd/csi-attacher",
@@ -153,11 +155,16 @@ pub(crate) fn rsync(step: &Step) -> Result<Tool> {
     Ok(debian(step, || answers("rsync", "--version"), "rsync")?.map(|()| PathBuf::from("rsync")))
 }
 
-/// nginx, with which a benchmark compares the gate, and wrk, which sends the requests.
+/// nginx, with which a test and a benchmark compare the gate.
+pub(crate) fn nginx(step: &Step) -> Result<Tool> {
+    Ok(debian(step, || answers("nginx", "-v"), "nginx-light")?.map(|()| PathBuf::from("nginx")))
+}
+
+/// nginx, and wrk, which sends the requests of a benchmark.
 pub(crate) fn web_programs(step: &Step) -> Result<Result<(), String>> {
     // wrk has no argument with which it exits with 0.
     let wrk = debian(step, || command("wrk").output().is_ok(), "wrk")?;
-    Ok(wrk.and(debian(step, || answers("nginx", "-v"), "nginx-light")?))
+    Ok(wrk.and(nginx(step)?.map(drop)))
 }
 
 /// Redis, for a tenant of a benchmark.
@@ -243,8 +250,8 @@ fn install_packaged_kubernetes(step: &Step) -> Result<()> {
     Ok(())
 }
 
-/// Everything that a real node needs: containerd, runc, network plugins, PostgreSQL for a tenant, and the program that runs in other pods. Returns the path of
-/// the program for pods.
+/// Everything that a real node needs: containerd, runc, network plugins, packet filters, PostgreSQL for a tenant, and the program that
+/// runs in other pods. Returns the path of the program for pods.
 pub(crate) fn node(step: &Step) -> Result<Tool> {
     if !is_root() {
         return Ok(Err("whole clusters need root: they create control groups, mounts and network interfaces".to_owned()));
@@ -252,11 +259,13 @@ pub(crate) fn node(step: &Step) -> Result<Tool> {
     let has_plugins = || NETWORK_PLUGINS.iter().any(|folder| Path::new(folder).join("bridge").is_file());
     let has_postgres = || Path::new("/usr/lib/postgresql").is_dir() && answers("psql", "--version");
     let has_pooler = || Path::new("/usr/sbin/pgbouncer").is_file();
-    let packages: [(&str, &dyn Fn() -> bool); 7] = [
+    let packages: [(&str, &dyn Fn() -> bool); 9] = [
         ("containerd", &|| answers("containerd", "--version")),
         ("runc", &|| answers("runc", "--version")),
         ("containernetworking-plugins", &has_plugins),
         ("iproute2", &|| answers("ip", "-Version")),
+        ("iptables", &|| answers("iptables", "--version")),
+        ("ipset", &|| answers("ipset", "--version")),
         ("postgresql", &has_postgres),
         ("pgbouncer", &has_pooler),
         ("python3-psycopg2", &|| Path::new("/usr/lib/python3/dist-packages/psycopg2").is_dir()),
@@ -279,6 +288,9 @@ pub(crate) fn node(step: &Step) -> Result<Tool> {
     if !answers("go", "version") {
         return Ok(Err("Go is not installed (https://go.dev/dl/), which builds the program for the tests' pods".to_owned()));
     }
+    if let Err(why) = plugins(step, &["./testbed-netpol"])? {
+        return Ok(Err(why));
+    }
     let program = folder().join("bin/testbed-guest");
     // Always build the program. Go does nothing if the sources have not changed.
     let mut build = command("go");
@@ -287,20 +299,20 @@ pub(crate) fn node(step: &Step) -> Result<Tool> {
     Ok(if done { Ok(program) } else { Err("xtask/tools/guest could not be built with Go".to_owned()) })
 }
 
-/// The CSI driver for tests, and Kubernetes' sidecars for it. Returns the path of the driver. These programs have their own Go module, because
-/// the sidecars need newer libraries than this version of Kubernetes.
+/// The CSI driver for tests, and Kubernetes' sidecars for it. Returns the path of the driver.
 pub(crate) fn storage(step: &Step) -> Result<Tool> {
     if let Err(why) = debian(step, || answers("mkfs.ext4", "-V"), "e2fsprogs")? {
         return Ok(Err(why));
     }
-    if !answers("go", "version") {
-        return Ok(Err("Go is not installed (https://go.dev/dl/), which builds the CSI driver for tests".to_owned()));
-    }
-    // Go does nothing if the sources have not changed.
+    Ok(plugins(step, &STORAGE_PROGRAMS)?.map(|()| folder().join("bin/testbed-csi")))
+}
+
+/// Builds packages of [`PLUGINS_MODULE`]. Go does nothing if the sources have not changed.
+fn plugins(step: &Step, packages: &[&str]) -> Result<Result<(), String>> {
     let mut build = go_command("build");
-    build.arg("-o").arg(folder().join("bin/")).args(STORAGE_PROGRAMS);
-    let done = step.run(build.current_dir(root().join(STORAGE_MODULE)))?;
-    Ok(if done { Ok(folder().join("bin/testbed-csi")) } else { Err(format!("{STORAGE_MODULE} could not be built with Go")) })
+    build.arg("-o").arg(folder().join("bin/")).args(packages).current_dir(root().join(PLUGINS_MODULE));
+    let is_built = answers("go", "version") && step.run(&mut build)?;
+    Ok(if is_built { Ok(()) } else { Err(format!("Go (https://go.dev/dl/) is not installed, or could not build {}", packages[0])) })
 }
 
 /// Builds the programs that are missing or have another version. Returns the path of the first program.
@@ -417,6 +429,9 @@ pub(crate) fn set_up_all() -> Result<bool> {
         ("cluster-api", cluster_api),
         ("helm", helm),
         ("restic", restic),
+        ("snapshots", snapshots),
+        ("s3-server", s3_server),
+        ("nginx", nginx),
         ("wordpress", wordpress),
         ("go-generators", go_generators),
         ("typescript", typescript),

@@ -21,7 +21,7 @@ const REDIS: [(&str, &str); 2] = [("/usr/bin/redis-server", "/usr/bin/redis-chec
 pub struct Clusters {
     _relay: Process,
     entries: Vec<Entry>,
-    _disks: Vec<CsiDriver>,
+    disks: Vec<CsiDriver>,
     pub whole: Vec<WholeCluster>,
     pub group: Group,
 }
@@ -36,7 +36,15 @@ impl Clusters {
     /// # Errors
     /// If a part does not start.
     pub async fn start(kinds: &[EntryKind], has_redis: bool) -> Result<Self> {
-        let whole = futures::future::try_join_all(NAMES.iter().zip(kinds).map(|(name, _)| WholeCluster::start_with_dns(name))).await?;
+        Self::start_with(kinds, has_redis, &["--shared-storage", CSI_DRIVER]).await
+    }
+
+    /// Like [`Self::start`], with these flags of `join` instead of a shared storage.
+    ///
+    /// # Errors
+    /// If a part does not start.
+    pub async fn start_with(kinds: &[EntryKind], has_redis: bool, more: &[&str]) -> Result<Self> {
+        let whole = futures::future::try_join_all(NAMES.iter().zip(kinds).map(|(name, _)| WholeCluster::start(name))).await?;
         let address = whole[0].plane().address().ip();
         let group = Group::issuing_with(1, Options { address: Some(address), ..Options::default() }).await?;
         cli::run(&group, 1, &["apply", "-f", &file("fleet.yaml").display().to_string()])?;
@@ -48,11 +56,17 @@ impl Clusters {
             cluster.import_python_with_postgres("registry.example/shop:1", &file("shop.py"), if has_redis { &REDIS } else { &[] })?;
             disks.push(CsiDriver::start(cluster, &group.folder().join("disks"), 64 << 20).await?);
             let entry = Entry::start(cluster, kind).await?;
-            let flags = ["--other-storage", CSI_STORAGE_CLASS, "--shared-storage", CSI_DRIVER, "--copy-relay", &relay, entry.join_flag()];
-            joined::join(cluster, &group, cluster.name(), &flags).await?;
+            let kubelet = cluster.kubelet_folder().display().to_string();
+            let flags = ["--other-storage", CSI_STORAGE_CLASS, "--kubelet-folder", &kubelet, "--copy-relay", &relay, entry.join_flag()];
+            joined::join(cluster, &group, cluster.name(), &[&flags, more].concat()).await?;
             entries.push(entry);
         }
-        Ok(Self { _relay: process, entries, _disks: disks, whole, group })
+        Ok(Self { _relay: process, entries, disks, whole, group })
+    }
+
+    /// Kills the last cluster.
+    pub fn lose_last(&mut self) {
+        drop((self.entries.pop(), self.disks.pop(), self.whole.pop()));
     }
 
     /// The address at which a cluster's entry serves HTTP.

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU8, Ordering};
 
 use anyhow::{Context, Result, bail};
 use k8s_openapi::api::authentication::v1::{TokenRequest, TokenRequestSpec};
@@ -65,7 +65,8 @@ pub struct ControlPlane {
     options: Options,
     etcd_address: SocketAddr,
     address: SocketAddr,
-    services: String,
+    /// The first of the 65,536 addresses of Services.
+    services: Ipv4Addr,
     admin: PathBuf,
     identities: Identities,
     folder: TempDir,
@@ -77,17 +78,18 @@ impl ControlPlane {
     /// # Errors
     /// If a program is missing or does not become ready. The error contains the end of the program's log.
     pub async fn start(options: Options) -> Result<Self> {
-        static STARTED: AtomicU32 = AtomicU32::new(0);
+        static STARTED: AtomicU8 = AtomicU8::new(0);
         remove_left_folders();
         let prefix = format!("{FOLDER_PREFIX}{}-", std::process::id());
         let folder = tempfile::Builder::new().prefix(&prefix).tempdir().context("failed to make a folder")?;
         let identities = Identities::make(folder.path())?;
         let (etcd_address, address) = (free_address()?, SocketAddr::new(options.address, free_address()?.port()));
-        identities.server("server", &["localhost", "127.0.0.1", &address.ip().to_string()])?;
+        let services = Ipv4Addr::new(10, 64 + STARTED.fetch_add(1, Ordering::Relaxed) % 64, 0, 0);
+        let own_service = Ipv4Addr::from_bits(services.to_bits() + 1);
+        identities.server("server", &["localhost", "127.0.0.1", &address.ip().to_string(), &own_service.to_string()])?;
         let admin = identities.kubeconfig("admin", "admin", &[MASTERS], address)?;
         let etcd = start_etcd(folder.path(), etcd_address)?;
-        let services = format!("10.{}.0.0/16", 64 + STARTED.fetch_add(1, Ordering::Relaxed) % 64);
-        let api_server = start_api_server(&identities, folder.path(), &options, etcd_address, address, &services)?;
+        let api_server = start_api_server(&identities, folder.path(), &options, etcd_address, address, services)?;
         let mut plane = Self { others: Vec::new(), api_server, etcd, options, etcd_address, address, services, admin, identities, folder };
         plane.wait_until_it_serves().await?;
         if plane.options.controllers {
@@ -108,6 +110,15 @@ impl ControlPlane {
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    pub(super) fn service_range(&self) -> String {
+        format!("{}/16", self.services)
+    }
+
+    /// The address of the Service for DNS, as kubeadm chooses it.
+    pub(super) fn dns_address(&self) -> Ipv4Addr {
+        Ipv4Addr::from_bits(self.services.to_bits() + 10)
     }
 
     /// The folder with the control plane's data, logs and certificates.
@@ -194,7 +205,7 @@ impl ControlPlane {
     pub async fn restart_api_server(&mut self) -> Result<()> {
         self.api_server.kill()?;
         self.api_server =
-            start_api_server(&self.identities, self.folder.path(), &self.options, self.etcd_address, self.address, &self.services)?;
+            start_api_server(&self.identities, self.folder.path(), &self.options, self.etcd_address, self.address, self.services)?;
         self.wait_until_it_serves().await
     }
 
@@ -208,7 +219,7 @@ impl ControlPlane {
         change(&self.folder.path().join("etcd"))?;
         self.etcd = start_etcd(self.folder.path(), self.etcd_address)?;
         self.api_server =
-            start_api_server(&self.identities, self.folder.path(), &self.options, self.etcd_address, self.address, &self.services)?;
+            start_api_server(&self.identities, self.folder.path(), &self.options, self.etcd_address, self.address, self.services)?;
         self.wait_until_it_serves().await
     }
 
@@ -351,17 +362,18 @@ fn start_api_server(
     options: &Options,
     etcd: SocketAddr,
     address: SocketAddr,
-    services: &str,
+    services: Ipv4Addr,
 ) -> Result<Process> {
     let mut command = bound(&part("kube-apiserver")?);
     command
         .arg(format!("--etcd-servers=http://{etcd}"))
         .args([format!("--bind-address={}", address.ip()), format!("--advertise-address={}", address.ip())])
-        .args([format!("--secure-port={}", address.port()), format!("--service-cluster-ip-range={services}")])
+        .args([format!("--secure-port={}", address.port()), format!("--service-cluster-ip-range={services}/16")])
         .args(["--authorization-mode=Node,RBAC", "--allow-privileged", "--profiling=false"])
-        // Without this flag, the API server makes its own address the endpoint of a Service. Kubernetes does not allow loopback addresses
-        // there.
-        .arg("--endpoint-reconciler-type=none")
+        // The API server makes its own address the endpoint of a Service. Kubernetes does not allow loopback addresses there.
+        .args(address.ip().is_loopback().then_some("--endpoint-reconciler-type=none"))
+        // This machine has no route to Services, so the API server calls the pods of webhooks.
+        .arg("--enable-aggregator-routing")
         // The API server must use the nodes' addresses, because DNS does not know their names.
         .arg("--kubelet-preferred-address-types=InternalIP")
         .arg("--service-account-issuer=https://kubernetes.default.svc")

@@ -1,5 +1,5 @@
 //! Volumes that are created, attached and mounted as in a cloud: by Kubernetes' real CSI sidecars, and a driver for tests that stands in for the
-//! cloud's disks (see xtask/tools/storage).
+//! cloud's disks (see xtask/tools/plugins).
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

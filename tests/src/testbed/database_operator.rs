@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::Result;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::parts::part;
 use super::postgres::newest_version;
@@ -13,7 +13,7 @@ const IMAGE: &str = "testbed.local/cloudnative-pg:1";
 const DEPLOYMENT: &str = "deployment/cnpg-controller-manager";
 
 impl WholeCluster {
-    /// Starts the operator. Its databases need [`Self::api_variables`] in `spec.env`.
+    /// Starts the operator.
     ///
     /// # Errors
     /// If the program is missing, or does not become ready.
@@ -26,14 +26,10 @@ impl WholeCluster {
         // The operator starts only when it has its image.
         let manifests = std::fs::read_to_string(part("cloudnative-pg.yaml")?)?.replace("\n  replicas: 1\n", "\n  replicas: 0\n");
         let file = self.folder().join("cloudnative-pg.yaml");
-        std::fs::write(
-            &file,
-            manifests.replace("      name: cnpg-webhook-service\n", "      name: cnpg-webhook-service\n      port: 9443\n"),
-        )?;
+        std::fs::write(&file, manifests)?;
         self.create_from(&file)?;
-        let images = [("OPERATOR_IMAGE_NAME", IMAGE), ("POSTGRES_IMAGE_NAME", &postgres)].map(|(name, value)| (name, value.to_owned()));
-        let env: Value =
-            images.into_iter().chain(self.api_variables()).map(|(name, value)| json!({"name": name, "value": value})).collect();
+        let images = [("OPERATOR_IMAGE_NAME", IMAGE), ("POSTGRES_IMAGE_NAME", &postgres)];
+        let env = images.map(|(name, value)| json!({"name": name, "value": value}));
         let container = json!({
             "name": "manager", "image": IMAGE, "imagePullPolicy": "Never", "env": env, "resources": null, "livenessProbe": null, "startupProbe": null,
         });
@@ -44,16 +40,6 @@ impl WholeCluster {
             "-p",
             &json!({"spec": {"replicas": 1, "template": {"spec": {"containers": [container]}}}}).to_string(),
         ])?;
-        kubectl(&["rollout", "status", DEPLOYMENT, "--timeout=300s"])?;
-        // Nothing routes the address of a Service, so the API server calls the pod.
-        let service = json!({"spec": {"type": "ExternalName", "externalName": kubectl(&["get", "pods", "-o", "jsonpath={.items[0].status.podIP}"])?}});
-        kubectl(&["patch", "service/cnpg-webhook-service", "-p", &service.to_string()]).map(drop)
-    }
-
-    /// The variables with which a pod finds the API server.
-    #[must_use]
-    pub fn api_variables(&self) -> [(&'static str, String); 2] {
-        let address = self.plane().address();
-        [("KUBERNETES_SERVICE_HOST", address.ip().to_string()), ("KUBERNETES_SERVICE_PORT", address.port().to_string())]
+        kubectl(&["rollout", "status", DEPLOYMENT, "--timeout=300s"]).map(drop)
     }
 }

@@ -1,7 +1,7 @@
-//! Contour with Envoy, or Traefik, as the entry of a whole cluster. They run as processes of this machine and listen on loopback.
+//! Contour with Envoy, or Traefik, as the entry of a whole cluster. They listen in a pod behind a Service of the type `LoadBalancer`.
 //!
 //! There is no cloud, so this module acts as the load balancer: it accepts connections on ports 80 and 443 of the cluster's address, and forwards
-//! them to the proxy.
+//! them to the Service's node ports. As in a cloud, kube-proxy leads the cluster's own pods from that address straight to the entry's pod.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
@@ -12,7 +12,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
 use super::machine::run;
-use super::parts::{bound, part, start};
+use super::network::Network;
+use super::parts::{part, start};
 use super::whole::WholeCluster;
 use crate::process::{Process, until};
 
@@ -57,26 +58,31 @@ impl Entry {
     /// If a program is missing or does not become ready, or a port is in use.
     pub async fn start(cluster: &WholeCluster, kind: &EntryKind) -> Result<Self> {
         let IpAddr::V4(address) = cluster.plane().address().ip() else { bail!("the cluster has no IPv4 address") };
-        // Each cluster has its own loopback address, because the ports of a Gateway's listeners cannot be chosen.
-        let [_, second, third, fourth] = address.octets();
-        let loopback = Ipv4Addr::new(127, second, third, fourth);
-        let mut load_balancer = JoinSet::new();
-        for (port, envoy_port) in PORTS {
-            let listener = TcpListener::bind((address, port)).await.with_context(|| format!("failed to listen on {address}:{port}"))?;
-            load_balancer.spawn(pass_on(listener, (loopback, envoy_port).into()));
-        }
         create_objects(cluster, kind)?;
+        let (namespace, name) = if matches!(kind, EntryKind::Traefik) { (TRAEFIK, TRAEFIK) } else { (NAME, "envoy") };
+        let ports = PORTS.into_iter().chain([(HEALTH_PORT, HEALTH_PORT)]);
+        let ports: Value =
+            ports.map(|(port, target)| json!({"name": format!("port-{port}"), "port": port, "targetPort": target})).collect();
+        let pod = cluster.start_pod_with_service(namespace, name, json!({"type": "LoadBalancer", "ports": ports})).await?;
+        let status = json!({"status": {"loadBalancer": {"ingress": [{"ip": address}]}}}).to_string();
+        cluster.kubectl(&["--namespace", namespace, "patch", "service", name, "--subresource=status", "--patch", &status])?;
+        let mut load_balancer = JoinSet::new();
+        for (port, _) in PORTS {
+            let listener = TcpListener::bind((address, port)).await.with_context(|| format!("failed to listen on {address}:{port}"))?;
+            load_balancer.spawn(pass_on(listener, cluster.node_port(namespace, name, port).await?));
+        }
         let join_flag = match kind {
             EntryKind::Ingress => format!("--ingress={NAME}"),
             EntryKind::Traefik => format!("--ingress={TRAEFIK}"),
             EntryKind::Gateway { .. } => format!("--gateway={NAME}/{NAME}"),
         };
         let processes = match kind {
-            EntryKind::Traefik => vec![start_traefik(cluster, address, loopback)?],
-            _ => vec![start_contour(cluster, kind, address, loopback)?, start_envoy(&cluster.folder(), loopback)?],
+            EntryKind::Traefik => vec![start_traefik(cluster, address, &pod)?],
+            _ => vec![start_contour(cluster, kind, address, &pod)?, start_envoy(&cluster.folder(), &pod)?],
         };
         let entry = Self { address, join_flag, processes, _load_balancer: load_balancer };
-        let listens = until("the proxy has its listeners", || async { Ok(TcpStream::connect((loopback, HEALTH_PORT)).await?) });
+        let health = cluster.node_port(namespace, name, HEALTH_PORT).await?;
+        let listens = until("the proxy has its listeners", || async { Ok(TcpStream::connect(health).await?) });
         listens.await.with_context(|| entry.logs())?;
         Ok(entry)
     }
@@ -117,10 +123,14 @@ impl Entry {
     }
 }
 
-async fn pass_on(listener: TcpListener, envoy: SocketAddr) {
+async fn pass_on(listener: TcpListener, node_port: SocketAddr) {
     let mut connections = JoinSet::new();
     while let Ok((mut client, _)) = listener.accept().await {
-        connections.spawn(async move { tokio::io::copy_bidirectional(&mut client, &mut TcpStream::connect(envoy).await?).await });
+        connections.spawn(async move {
+            let mut node = TcpStream::connect(node_port).await?;
+            client.set_nodelay(true).and(node.set_nodelay(true))?;
+            tokio::io::copy_bidirectional(&mut client, &mut node).await
+        });
         while connections.try_join_next().is_some() {}
     }
 }
@@ -155,35 +165,33 @@ fn create_objects(cluster: &WholeCluster, kind: &EntryKind) -> Result<()> {
     cluster.create_objects(&objects)
 }
 
-fn start_contour(cluster: &WholeCluster, kind: &EntryKind, address: Ipv4Addr, loopback: Ipv4Addr) -> Result<Process> {
+fn start_contour(cluster: &WholeCluster, kind: &EntryKind, address: Ipv4Addr, pod: &Network) -> Result<Process> {
     let mut config = json!({"network": {"admin-port": 0}});
     if matches!(kind, EntryKind::Gateway { .. }) {
         config["gateway"] = json!({"gatewayRef": {"name": NAME, "namespace": NAME}});
     }
     let file = cluster.folder().join("contour.json");
     write(&file, &config)?;
-    let mut command = bound(&part("contour")?);
+    let mut command = pod.command(&part("contour")?);
     command.args(["serve", "--insecure", "--disable-leader-election", "--config-path"]).arg(file);
     command.arg("--kubeconfig").arg(cluster.plane().kubeconfig()).arg(format!("--ingress-status-address={address}"));
-    let servers = ["xds", "stats", "debug-http", "http", "health", "envoy-service-http", "envoy-service-https"];
-    command.args(servers.map(|server| format!("--{server}-address={loopback}")));
     start("contour", command, &cluster.folder())
 }
 
-fn start_envoy(folder: &Path, loopback: Ipv4Addr) -> Result<Process> {
+fn start_envoy(folder: &Path, pod: &Network) -> Result<Process> {
     let (config, admin) = (folder.join("envoy.json").display().to_string(), folder.join("envoy.sock").display().to_string());
     let contour = part("contour")?.display().to_string();
-    run(&contour, &["bootstrap", &config, "--xds-address", &loopback.to_string(), "--admin-address", &admin])?;
-    let mut command = bound(&part("envoy")?);
+    run(&contour, &["bootstrap", &config, "--admin-address", &admin])?;
+    let mut command = pod.command(&part("envoy")?);
     command.args(["--config-path", &config, "--service-cluster", NAME, "--service-node", NAME]);
     command.args(["--concurrency", "1", "--disable-hot-restart", "--log-level", "warning"]);
     start("envoy", command, folder)
 }
 
-fn start_traefik(cluster: &WholeCluster, address: Ipv4Addr, loopback: Ipv4Addr) -> Result<Process> {
-    let mut command = bound(&part(TRAEFIK)?);
+fn start_traefik(cluster: &WholeCluster, address: Ipv4Addr, pod: &Network) -> Result<Process> {
+    let mut command = pod.command(&part(TRAEFIK)?);
     let ports = [("web", PORTS[0].1), ("websecure", PORTS[1].1), ("traefik", HEALTH_PORT)];
-    command.args(ports.map(|(name, port)| format!("--entrypoints.{name}.address={loopback}:{port}")));
+    command.args(ports.map(|(name, port)| format!("--entrypoints.{name}.address=:{port}")));
     command.args(["--ping", "--global.checknewversion=false", "--global.sendanonymoususage=false"]);
     command.arg(format!("--providers.kubernetesingress.ingressendpoint.ip={address}")).env("KUBECONFIG", cluster.plane().kubeconfig());
     start(TRAEFIK, command, &cluster.folder())

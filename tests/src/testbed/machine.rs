@@ -85,16 +85,21 @@ impl Claim {
         Ipv4Addr::new(10, 200, self.number, 1)
     }
 
-    /// The addresses of the pods.
-    pub(super) fn subnet(&self) -> String {
-        format!("10.200.{}.0/24", self.number)
+    /// The name of the network interface that leads to the node.
+    pub(super) fn link(&self) -> String {
+        link(self.number)
+    }
+
+    /// The addresses of the node's pods.
+    pub(super) fn pod_subnet(&self) -> String {
+        format!("10.201.{}.0/24", self.number)
     }
 
     fn set_up(&self) -> Result<()> {
         std::fs::create_dir(self.folder()).with_context(|| format!("failed to create {}", self.folder().display()))?;
         let (bridge, address) = (self.bridge(), format!("{}/24", self.address()));
-        // Set a fixed hardware address. Without one, the bridge uses the hardware address of a pod's link, which disappears when the pod
-        // ends.
+        // Set a fixed hardware address. Without one, the bridge uses the hardware address of a node's link, which disappears with the
+        // node.
         let hardware = format!("02:00:0a:c8:{:02x}:01", self.number);
         run("ip", &["link", "add", &bridge, "address", &hardware, "type", "bridge"])?;
         run("ip", &["address", "add", &address, "dev", &bridge])?;
@@ -134,6 +139,10 @@ fn bridge(number: u8) -> String {
     format!("rstestbed{number}")
 }
 
+fn link(number: u8) -> String {
+    format!("rsnode{number}")
+}
+
 fn is_version_1() -> bool {
     !Path::new(CONTROL_GROUPS).join("cgroup.controllers").exists()
 }
@@ -152,9 +161,9 @@ fn hierarchies() -> Result<Vec<PathBuf>> {
     Ok(folders.map(|entry| entry.path()).filter(|path| path.join("cgroup.procs").exists()).collect())
 }
 
-/// Kills the processes of a claim, and removes its mounts, bridge, control groups and files.
+/// Kills the processes of a claim, and removes its network, mounts, control groups and files.
 fn remove(number: u8) -> Result<()> {
-    let (own, name, bridge) = (folder(number), name(number), bridge(number));
+    let (own, name) = (folder(number), name(number));
     let within = format!("{}/", own.display());
     until_true("the cluster's processes end", || {
         let running = processes(&within, &name)?;
@@ -164,11 +173,13 @@ fn remove(number: u8) -> Result<()> {
         }
         Ok(running.is_empty())
     })?;
+    // A link would also go with its node's network, but only some time later.
+    for interface in [link(number), bridge(number)] {
+        let exists = || Path::new("/sys/class/net").join(&interface).exists();
+        until_true("a network interface is deleted", || Ok(!exists() || run("ip", &["link", "delete", &interface]).is_ok()))?;
+    }
     for mount in mounts(&within)?.iter().rev() {
         run("umount", &["--lazy", mount])?;
-    }
-    if Path::new("/sys/class/net").join(&bridge).exists() {
-        run("ip", &["link", "delete", &bridge])?;
     }
     for hierarchy in hierarchies()? {
         until_true("the cluster's control groups are removed", || Ok(remove_groups(&hierarchy.join(&name))))?;

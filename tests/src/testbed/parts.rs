@@ -47,10 +47,10 @@ pub(super) fn bound(program: &Path) -> Command {
     command
 }
 
-/// Like [`bound`], for a process that sees the same mounts as `other`.
+/// Like [`bound`], for a process that has the same mounts and network as `other`.
 pub(super) fn bound_beside(other: &Process, program: &Path) -> Command {
     let mut command = bound(Path::new("nsenter"));
-    command.args(["--mount", "--target", &other.id().to_string(), "--"]).arg(program);
+    command.args(["--mount", "--net", "--target", &other.id().to_string(), "--"]).arg(program);
     command
 }
 

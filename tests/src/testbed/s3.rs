@@ -37,7 +37,7 @@ impl S3Server {
     /// The variables that clients need.
     pub const CREDENTIALS: [(&str, &str); 2] = [("AWS_ACCESS_KEY_ID", ACCESS_KEY), ("AWS_SECRET_ACCESS_KEY", SECRET_KEY)];
 
-    /// Whether `cargo xtask test backups` has installed the program.
+    /// Whether `cargo xtask setup` has installed the program.
     #[must_use]
     pub fn is_installed() -> bool {
         part(PROGRAM).is_ok()

@@ -18,7 +18,7 @@ pub struct Snapshotter {
 }
 
 impl Snapshotter {
-    /// Whether `cargo xtask test backups` has installed the programs.
+    /// Whether `cargo xtask setup` has installed the programs.
     #[must_use]
     pub fn is_installed() -> bool {
         part(DEFINITIONS).is_ok()

@@ -1,59 +1,43 @@
-//! A whole cluster on this machine: a control plane, and one node with containerd and kubelet that runs real pods with real volumes. Several clusters
-//! can run at the same time. Needs root and the Debian packages that `cargo xtask setup` installs.
+//! A whole cluster on this machine: a control plane, DNS, and [nodes](super::node) that run real pods with real volumes, route Services and
+//! enforce network policies. Several clusters can run at the same time. Needs root and the Debian packages that `cargo xtask setup` installs.
 
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::Read;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
-use k8s_openapi::api::core::v1::{Node, PersistentVolume};
+use k8s_openapi::api::core::v1::{PersistentVolume, Pod, Service};
 use kube::Api;
 use kube::api::{Patch, PatchParams, PostParams};
-use serde_json::json;
-use tokio::task::JoinSet;
+use serde_json::{Value, json};
 
 use super::control_plane::{ControlPlane, Options};
-use super::dns::serve_dns;
-use super::machine::{Claim, run};
-use super::parts::{bound, bound_beside, part, start};
-use super::simulated_nodes::is_ready;
-use crate::process::{Process, free_address, until};
+use super::dns::NameServer;
+use super::machine::Claim;
+use super::network::Network;
+use super::node::{Node, PAUSE_IMAGE, ctr, import, kubelet_folder, socket};
+use super::parts::part;
+use crate::process::{Process, until};
 
 /// The image of `testbed-guest`, the program for test pods (see xtask/tools/guest). Pods need `imagePullPolicy: Never`.
 pub const GUEST_IMAGE: &str = "testbed.local/guest:1";
 /// The storage class of the volumes that [`WholeCluster::add_volume`] creates.
 pub const STORAGE_CLASS: &str = "testbed-local";
-const PAUSE_IMAGE: &str = "testbed.local/pause:1";
-/// Folders in which distributions install the network plugins.
-const NETWORK_PLUGINS: [&str; 2] = ["/usr/lib/cni", "/opt/cni/bin"];
 
 /// A running cluster, which begins with one node. Dropping this value kills the pods and removes the cluster's files, network and control groups.
 #[derive(Debug)]
 pub struct WholeCluster {
-    // Rust drops the fields in this order. Dropping the claim kills the pods. The kubelet must end first, or it would restart the pods.
-    dns: Option<JoinSet<()>>,
-    added: Vec<AddedNode>,
-    kubelet: Process,
-    containerd: Process,
+    dns: Option<NameServer>,
     plane: ControlPlane,
-    name: String,
-    claim: Claim,
-}
-
-/// A further node of a cluster.
-#[derive(Debug)]
-struct AddedNode {
-    _kubelet: Process,
-    containerd: Process,
-    name: String,
-    claim: Claim,
+    /// The first node has the cluster's name, folder and bridge.
+    nodes: Vec<Node>,
 }
 
 impl WholeCluster {
-    /// Starts a cluster whose node has the cluster's name, and waits until the node is ready.
+    /// Starts a cluster whose node has the cluster's name, and waits until the node and the DNS are ready.
     ///
     /// # Errors
     /// If a program or a right is missing, or a program does not become ready. The error contains the end of the program's log.
@@ -67,74 +51,60 @@ impl WholeCluster {
     /// # Errors
     /// As [`Self::start`].
     pub async fn start_with(name: &str, options: Options) -> Result<Self> {
-        Self::start_node(name, options, false).await
-    }
-
-    /// Like [`Self::start`]. Pods on the first node find Services by their names: see [`serve_dns`].
-    ///
-    /// # Errors
-    /// As [`Self::start`].
-    pub async fn start_with_dns(name: &str) -> Result<Self> {
-        Self::start_node(name, Options::default(), true).await
-    }
-
-    async fn start_node(name: &str, options: Options, has_dns: bool) -> Result<Self> {
         let claim = Claim::take()?;
-        let folder = claim.folder();
-        let containerd = start_containerd(&claim, bound(&installed("containerd")?))?;
-        let options = Options { controllers: true, scheduler: true, address: IpAddr::V4(claim.address()), ..options };
-        let plane = ControlPlane::start(options).await?;
-        import_images(&folder, &containerd).await?;
-        let (mut command, mut dns) = (bound(&part("kubelet")?), None);
-        if has_dns {
-            command.arg(format!("--cluster-dns={}", claim.address())).arg("--cluster-domain=cluster.local");
-            dns = Some(serve_dns(claim.address().into(), plane.client().await?).await?);
-        }
-        let kubelet = start_kubelet(&claim, &plane, name, command, &kubelet_folder(&folder)).await?;
-        let cluster = Self { dns, added: Vec::new(), kubelet, containerd, plane, name: name.to_owned(), claim };
+        let plane =
+            ControlPlane::start(Options { controllers: true, scheduler: true, address: IpAddr::V4(claim.address()), ..options }).await?;
+        let mut cluster = Self { dns: None, nodes: vec![Node::start(name, claim, &plane, &[]).await?], plane };
         cluster.add_storage_class().await?;
-        cluster.wait_until_the_node_is_ready(name, cluster.node()).await?;
+        let network = cluster.start_pod_with_service("kube-system", "kube-dns", NameServer::service(cluster.plane.dns_address())).await?;
+        cluster.dns = Some(NameServer::start(&network, cluster.plane.client().await?)?);
         Ok(cluster)
     }
 
-    /// Adds a node, and waits until it is ready. Call this method before any image is imported and before any pod runs. Pods on different nodes
-    /// cannot reach each other.
+    /// Adds a node, and waits until it is ready. Call this method before any image is imported.
     ///
     /// # Errors
     /// As [`Self::start`].
     pub async fn add_node(&mut self, name: &str) -> Result<()> {
-        let claim = Claim::take()?;
-        // The kubelet's folder has the same path on all nodes of a cluster, so the node needs its own mounts.
-        let mut command = bound(Path::new("unshare"));
-        command.args(["--mount", "sh", "-ec", r#"mkdir "$0"; mount --bind "$0" "$1"; shift; exec "$@""#]);
-        command.args([kubelet_folder(&claim.folder()), self.kubelet_folder(), installed("containerd")?]);
-        let containerd = start_containerd(&claim, command)?;
-        import_images(&claim.folder(), &containerd).await?;
-        let kubelet =
-            start_kubelet(&claim, &self.plane, name, bound_beside(&containerd, &part("kubelet")?), &self.kubelet_folder()).await?;
-        self.wait_until_the_node_is_ready(name, [&kubelet, &containerd]).await?;
-        self.added.push(AddedNode { _kubelet: kubelet, containerd, name: name.to_owned(), claim });
+        let node = Node::start(name, Claim::take()?, &self.plane, &self.nodes).await?;
+        self.nodes.push(node);
         Ok(())
     }
 
-    /// Ends the name server of [`Self::start_with_dns`].
+    /// The address at which this machine can ask the cluster's DNS; `None` after [`Self::stop_dns`].
+    #[must_use]
+    pub fn name_server(&self) -> Option<Ipv4Addr> {
+        self.dns.as_ref().map(|dns| dns.address)
+    }
+
+    /// Ends the name server.
     pub fn stop_dns(&mut self) {
         self.dns = None;
     }
 
+    /// Lets all later pods ignore network policies.
+    pub fn stop_enforcing_policies(&mut self) {
+        self.nodes.iter_mut().for_each(|node| node.policies = None);
+    }
+
     /// The name and the containerd of each node.
     pub(super) fn runtimes(&self) -> impl Iterator<Item = (&str, &Process)> {
-        std::iter::once((self.name(), &self.containerd)).chain(self.added.iter().map(|node| (node.name.as_str(), &node.containerd)))
+        self.nodes.iter().map(|node| (node.name.as_str(), &node.containerd))
     }
 
-    /// The name of the cluster and of its node.
+    /// The name of the cluster and of its first node.
     #[must_use]
     pub fn name(&self) -> &str {
-        &self.name
+        &self.nodes[0].name
     }
 
-    /// The control plane. Pods cannot reach it through a Service. Pods that need it must have `KUBERNETES_SERVICE_HOST` and
-    /// `KUBERNETES_SERVICE_PORT` in their environment, set to [`ControlPlane::address`].
+    /// The network of the first node.
+    #[must_use]
+    pub fn network(&self) -> &Network {
+        &self.nodes[0].network
+    }
+
+    /// The control plane.
     #[must_use]
     pub fn plane(&self) -> &ControlPlane {
         &self.plane
@@ -145,16 +115,10 @@ impl WholeCluster {
         &mut self.plane
     }
 
-    /// The processes of the node: kubelet and containerd.
-    #[must_use]
-    pub fn node(&self) -> [&Process; 2] {
-        [&self.kubelet, &self.containerd]
-    }
-
     /// The folder with all of the node's files.
     #[must_use]
     pub fn folder(&self) -> PathBuf {
-        self.claim.folder()
+        self.nodes[0].claim.folder()
     }
 
     /// The folder in which the kubelet keeps the volumes of pods.
@@ -180,7 +144,7 @@ impl WholeCluster {
                 "storageClassName": STORAGE_CLASS,
                 "local": {"path": folder},
                 "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [
-                    {"key": "kubernetes.io/hostname", "operator": "In", "values": [self.name]},
+                    {"key": "kubernetes.io/hostname", "operator": "In", "values": [self.name()]},
                 ]}]}},
             },
         });
@@ -195,9 +159,9 @@ impl WholeCluster {
     /// # Errors
     /// If the node cannot be changed.
     pub async fn let_pods_start(&self, start: bool) -> Result<()> {
-        let nodes: Api<Node> = Api::all(self.plane.client().await?);
+        let nodes: Api<k8s_openapi::api::core::v1::Node> = Api::all(self.plane.client().await?);
         let patch = Patch::Merge(json!({"spec": {"unschedulable": !start}}));
-        nodes.patch(&self.name, &PatchParams::default(), &patch).await.context("failed to cordon or uncordon the node")?;
+        nodes.patch(self.name(), &PatchParams::default(), &patch).await.context("failed to cordon or uncordon the node")?;
         Ok(())
     }
 
@@ -235,8 +199,7 @@ impl WholeCluster {
         let files: Vec<String> = inside.into_iter().map(|(path, file)| format!("{path}={file}")).collect();
         let mut arguments = vec!["image-of", image, &path];
         arguments.extend(files.iter().map(String::as_str));
-        self.added.iter().try_for_each(|node| import(&node.claim.folder(), &arguments))?;
-        import(&self.folder(), &arguments)
+        self.nodes.iter().try_for_each(|node| import(&node.claim.folder(), &arguments))
     }
 
     /// Creates an image that runs a static program of this machine as an unprivileged user, and imports the image into the first node. Pods
@@ -265,20 +228,51 @@ impl WholeCluster {
         Ok(())
     }
 
-    /// The file of the network namespace of the pod with this address.
+    /// The network of the pod with this address on the first node.
     ///
     /// # Errors
     /// If no pod has the address.
-    pub fn network_of(&self, address: &str) -> Result<PathBuf> {
-        let folder = self.folder().join("containerd/state/io.containerd.grpc.v1.cri/netns");
+    pub fn network_of(&self, address: &str) -> Result<Network> {
+        let (folder, address) = (self.folder().join("containerd/state/io.containerd.grpc.v1.cri/netns"), address.parse()?);
         let found = std::fs::read_dir(&folder).with_context(|| format!("failed to read {}", folder.display()))?;
-        let has_address = |network: &PathBuf| {
-            let network = format!("--net={}", network.display());
-            let output = Command::new("nsenter").args([&network, "ip", "-o", "address"]).output();
-            output.is_ok_and(|output| String::from_utf8_lossy(&output.stdout).contains(&format!(" {address}/")))
-        };
-        let mut networks = found.flatten().map(|entry| entry.path());
+        let has_address = |network: &Network| network.within(|| std::net::UdpSocket::bind((address, 0)).is_ok()).unwrap_or(false);
+        let mut networks = found.flatten().map(|entry| Network { file: entry.path(), address });
         networks.find(has_address).with_context(|| format!("no pod has the address {address}"))
+    }
+
+    /// Like [`Self::start_pod`], with a Service of this spec that leads to the pod.
+    pub(super) async fn start_pod_with_service(&self, namespace: &str, name: &str, mut spec: Value) -> Result<Network> {
+        spec["selector"] = json!({"app": name});
+        let service = serde_json::from_value(json!({"metadata": {"name": name, "labels": {"app": name}}, "spec": spec}))?;
+        Api::<Service>::namespaced(self.plane.client().await?, namespace).create(&PostParams::default(), &service).await?;
+        self.start_pod(namespace, name).await
+    }
+
+    /// Starts a pod that only waits, and returns its network. A program of this machine that listens or connects there needs no image, and
+    /// is that pod for Services and policies.
+    ///
+    /// # Errors
+    /// If the pod does not start.
+    pub async fn start_pod(&self, namespace: &str, name: &str) -> Result<Network> {
+        let (client, metadata) = (self.plane.client().await?, json!({"name": name, "labels": {"app": name}}));
+        let containers = json!([{"name": name, "image": PAUSE_IMAGE}]);
+        let spec = json!({"nodeName": self.name(), "automountServiceAccountToken": false, "containers": containers});
+        let (pods, pod) = (Api::<Pod>::namespaced(client, namespace), serde_json::from_value(json!({"metadata": metadata, "spec": spec}))?);
+        until("the namespace has its account", || async { Ok(pods.create(&PostParams::default(), &pod).await?) }).await?;
+        until(&format!("the pod {name} has an address"), || async {
+            self.network_of(&pods.get(name).await?.status.and_then(|status| status.pod_ip).context("it has none")?)
+        })
+        .await
+    }
+
+    /// The address at which clients outside of the cluster reach a port of a Service.
+    ///
+    /// # Errors
+    /// If the Service has no such port, or is of the type `ClusterIP`.
+    pub async fn node_port(&self, namespace: &str, service: &str, port: u16) -> Result<SocketAddr> {
+        let spec = Api::<Service>::namespaced(self.plane.client().await?, namespace).get(service).await?.spec.unwrap_or_default();
+        let found = spec.ports.into_iter().flatten().find(|it| it.port == i32::from(port)).and_then(|it| it.node_port);
+        Ok(self.network().port(found.with_context(|| format!("port {port} of Service/{service} has no node port"))?.try_into()?))
     }
 
     async fn add_storage_class(&self) -> Result<()> {
@@ -292,114 +286,6 @@ impl WholeCluster {
         classes.create(&PostParams::default(), &described).await.context("failed to create a storage class")?;
         Ok(())
     }
-
-    async fn wait_until_the_node_is_ready(&self, name: &str, [kubelet, containerd]: [&Process; 2]) -> Result<()> {
-        let nodes: Api<Node> = Api::all(self.plane.client().await?);
-        let ready = until("the node is ready", || async {
-            let node = nodes.get(name).await.context("the node does not exist")?;
-            ensure!(is_ready(&node), "the node is not ready: {:?}", node.status.and_then(|status| status.conditions));
-            Ok(())
-        });
-        ready
-            .await
-            .with_context(|| format!("the end of kubelet's log:\n{}\nof containerd's:\n{}", kubelet.log_tail(), containerd.log_tail()))
-    }
-}
-
-fn socket(folder: &Path) -> PathBuf {
-    folder.join("containerd.sock")
-}
-
-fn kubelet_folder(folder: &Path) -> PathBuf {
-    folder.join("kubelet")
-}
-
-/// The path of a program that a Debian package installs.
-fn installed(name: &str) -> Result<PathBuf> {
-    let folders = ["/usr/bin", "/usr/sbin", "/usr/local/bin", "/usr/local/sbin"];
-    let found = folders.iter().map(|folder| Path::new(folder).join(name)).find(|path| path.is_file());
-    found.with_context(|| format!("{name} is not installed: `cargo xtask setup` installs it"))
-}
-
-fn start_containerd(claim: &Claim, mut command: Command) -> Result<Process> {
-    let folder = claim.folder();
-    let plugins = NETWORK_PLUGINS.into_iter().find(|folder| Path::new(folder).join("bridge").is_file());
-    let plugins = plugins.context("the network plugins are not installed: `cargo xtask setup` installs them")?;
-    let write = |name: &str, text: String| -> Result<PathBuf> {
-        let path = folder.join(name);
-        std::fs::create_dir_all(path.parent().unwrap_or(&folder)).with_context(|| format!("failed to create a folder for {name}"))?;
-        std::fs::write(&path, text).with_context(|| format!("failed to write {}", path.display()))?;
-        Ok(path)
-    };
-    // `isGateway` must be `false`, because with `true` the plugin would turn on forwarding for the whole machine. The bridge already has an
-    // address.
-    let network = json!({
-        "cniVersion": "0.4.0", "name": claim.name(),
-        "plugins": [{
-            "type": "bridge", "bridge": claim.bridge(), "isGateway": false, "ipMasq": false,
-            "ipam": {
-                "type": "host-local", "dataDir": folder.join("addresses"),
-                "ranges": [[{"subnet": claim.subnet(), "gateway": claim.address()}]],
-                "routes": [{"dst": "0.0.0.0/0"}],
-            },
-        }],
-    });
-    write("networks/10-bridge.conflist", network.to_string())?;
-    let own = folder.display();
-    let config = write(
-        "containerd.toml",
-        format!(
-            r#"version = 2
-root = "{own}/containerd/root"
-state = "{own}/containerd/state"
-disabled_plugins = ["io.containerd.snapshotter.v1.aufs", "io.containerd.snapshotter.v1.btrfs", "io.containerd.snapshotter.v1.devmapper", "io.containerd.snapshotter.v1.zfs"]
-[grpc]
-address = "{socket}"
-[plugins."io.containerd.internal.v1.opt"]
-path = "{own}/containerd/opt"
-[plugins."io.containerd.grpc.v1.cri"]
-sandbox_image = "{PAUSE_IMAGE}"
-# Where a process may not lower its score, every pod would fail.
-restrict_oom_score_adj = true
-netns_mounts_under_state_dir = true
-disable_apparmor = true
-[plugins."io.containerd.grpc.v1.cri".cni]
-bin_dir = "{plugins}"
-conf_dir = "{own}/networks"
-[plugins."io.containerd.grpc.v1.cri".containerd.runtimes.runc]
-runtime_type = "io.containerd.runc.v2"
-[plugins."io.containerd.grpc.v1.cri".containerd.runtimes.runc.options]
-Root = "{own}/runc"
-SystemdCgroup = false
-"#,
-            socket = socket(&folder).display()
-        ),
-    )?;
-    command.arg("--config").arg(config);
-    start("containerd", command, &folder)
-}
-
-/// Waits until containerd answers, and imports the images of `testbed-guest`.
-async fn import_images(folder: &Path, containerd: &Process) -> Result<()> {
-    let answers = until("containerd answers", || std::future::ready(ctr(folder, &["version"])));
-    answers.await.with_context(|| format!("the end of containerd's log:\n{}", containerd.log_tail()))?;
-    import(folder, &["image"])
-}
-
-fn ctr(folder: &Path, arguments: &[&str]) -> Result<()> {
-    let socket = socket(folder).display().to_string();
-    run("ctr", &[["--address", &socket, "--namespace", "k8s.io"].as_slice(), arguments].concat())
-}
-
-/// Lets `testbed-guest` write an archive of images, and imports the archive into containerd.
-fn import(folder: &Path, image: &[&str]) -> Result<()> {
-    let archive = folder.join("images.tar");
-    let file = File::create(&archive).with_context(|| format!("failed to create {}", archive.display()))?;
-    let status = Command::new(part("testbed-guest")?).args(image).stdout(file).status().context("failed to write images")?;
-    if !status.success() {
-        bail!("failed to write images: {status}");
-    }
-    ctr(folder, &["images", "import", &archive.display().to_string()])
 }
 
 /// Whether a file is a program or a shared library.
@@ -416,51 +302,4 @@ fn libraries(program: &Path) -> Result<Vec<String>> {
     }
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     Ok(text.split_whitespace().filter(|word| word.starts_with('/')).map(str::to_owned).collect())
-}
-
-async fn start_kubelet(claim: &Claim, plane: &ControlPlane, name: &str, mut command: Command, root: &Path) -> Result<Process> {
-    let folder = claim.folder();
-    let kubeconfig = plane.kubeconfig_as(&format!("system:node:{name}"), &["system:nodes"])?;
-    let config = json!({
-        "apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration",
-        "address": claim.address(), "port": free_address()?.port(), "healthzPort": 0,
-        "authentication": {
-            "anonymous": {"enabled": false}, "webhook": {"enabled": true}, "x509": {"clientCAFile": plane.authority()},
-        },
-        "authorization": {"mode": "Webhook"},
-        "containerRuntimeEndpoint": format!("unix://{}", socket(&folder).display()),
-        // Each cluster needs its own root. With a common root, each kubelet would kill the pods of the other clusters.
-        "cgroupDriver": "cgroupfs", "cgroupRoot": format!("/{}", claim.name()),
-        "failCgroupV1": false, "failSwapOn": false, "enforceNodeAllocatable": [], "oomScoreAdj": 0,
-        "makeIPTablesUtilChains": false, "resolvConf": "",
-        "podLogsDir": folder.join("logs"), "volumePluginDir": folder.join("flex-volumes"),
-        // A test must not depend on how full the machine's disk is.
-        "evictionHard": {"memory.available": "0%", "nodefs.available": "0%", "nodefs.inodesFree": "0%", "imagefs.available": "0%"},
-        "imageGCHighThresholdPercent": 100, "imageGCLowThresholdPercent": 99,
-    });
-    let path = folder.join("kubelet.json");
-    std::fs::write(&path, config.to_string()).with_context(|| format!("failed to write {}", path.display()))?;
-    command
-        .arg(format!("--config={}", path.display()))
-        .arg(format!("--kubeconfig={}", kubeconfig.display()))
-        .arg(format!("--root-dir={}", root.display()))
-        .arg(format!("--cert-dir={}", folder.join("kubelet-certificates").display()))
-        .arg(format!("--node-ip={}", claim.address()))
-        .arg(format!("--hostname-override={name}"));
-    // All kubelets of a machine replace one socket, for device plugins. If two do that at the same time, one of them ends.
-    loop {
-        let mut attempt = Command::new(command.get_program());
-        attempt.args(command.get_args());
-        let (kubelet, log) = (start("kubelet", attempt, &folder)?, folder.join("kubelet.log"));
-        let has_socket = until("the kubelet has its socket", || async {
-            let text = String::from_utf8_lossy(&std::fs::read(&log)?).into_owned();
-            let is_taken = text.contains("device-plugins/kubelet.sock: bind: address already in use");
-            ensure!(is_taken || text.contains("Starting Kubelet Plugin Manager"), "{}", kubelet.log_tail());
-            Ok(!is_taken)
-        });
-        if has_socket.await? {
-            return Ok(kubelet);
-        }
-        std::fs::remove_file(&log)?;
-    }
 }

@@ -26,12 +26,10 @@ async fn a_database_of_an_operator_stops_and_moves_and_hooks_run_in_order() -> R
 /// The first version gets an edit without which no later one would work.
 fn prepare(group: &Group, sites: &[Site; 2]) -> Result<()> {
     sites.iter().try_for_each(|site| site.cluster.start_database_operator())?;
-    let mut class = import(group, 1, &[])?;
-    for (index, word) in ["api-host", "api-port"].into_iter().enumerate() {
-        let [old, new] = sites.each_ref().map(|site| site.cluster.api_variables()[index].1.clone());
-        class = class.replace(word, &format!("\"{{{{ '{old}' if cluster == 'old' else '{new}' }}}}\""));
-    }
-    apply(group, &class)
+    // The database's pods call the API server, and the operator calls them.
+    let network = "\n  network:\n    egress: [{cidr: 10.200.0.0/16}]
+    open: [{pods: {cnpg.io/cluster: db}, port: 8000, from: {namespaces: [cnpg-system]}}]\n";
+    apply(group, &import(group, 1, &[])?.replace("\n  network:\n", network))
 }
 
 fn import(group: &Group, release: u32, flags: &[&str]) -> Result<String> {

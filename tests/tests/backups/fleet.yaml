@@ -34,7 +34,10 @@ metadata: {name: operated}
 spec:
   version: 1.0.0
   requests: {cpu: 100m, memory: 2Gi, pods: 3, storage: 512Mi, attachments: 1, largestPod: {cpu: 10m, memory: 512Mi}}
-  values: {properties: {host: {type: string, default: unknown}, port: {type: string, default: unknown}}}
+  # The database's pods call the API server, and the operator calls them.
+  network:
+    egress: [{cidr: 10.200.0.0/16}]
+    open: [{pods: {cnpg.io/cluster: db}, port: 8000, from: {namespaces: [cnpg-system]}}]
   operatorVolumes: [{createdBy: Cluster/db, size: 512Mi, count: 1}]
   secrets: [{name: db-app, createdBy: Cluster/db, moves: true}]
   manifests: [operated.yaml]

@@ -35,9 +35,9 @@ async fn every_backup_of_a_busy_database_is_intact_and_the_last_one_survives_the
         bank::check_files(repository.fetch(tag, &["data", "wal"])?.path(), writes).await.with_context(|| format!("in {tag}"))?;
     }
     try_clone_and_erase(&fleet, &source, &target, &acknowledged[BACKUPS - 1]).with_context(|| source.state() + &target.state())?;
-    until("only the tenant's own claims remain", || async {
-        let left = source.kubectl("get -A pvc,volumesnapshots,volumegroupsnapshots -o name")?;
-        ensure!(left.lines().eq(["data", "dumps", "wal"].map(|name| format!("persistentvolumeclaim/{name}"))), "{left}");
+    until("only the tenant's own claims and its last snapshots remain", || async {
+        let left = source.kubectl("get -A pvc,volumesnapshots,volumegroupsnapshots -o jsonpath={.items[*].kind}")?;
+        ensure!(left == "PersistentVolumeClaim ".repeat(3) + "VolumeSnapshot VolumeSnapshot VolumeGroupSnapshot", "{left}");
         Ok(())
     })
     .await?;

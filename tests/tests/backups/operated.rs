@@ -15,9 +15,8 @@ async fn the_database_of_an_operator_is_restored_when_it_is_broken_and_when_it_i
 
 async fn live(fleet: &Fleet, site: &Site) -> Result<()> {
     site.cluster.start_database_operator()?;
-    let [host, port] = site.cluster.api_variables().map(|(_, value)| value);
     fleet.run("cordon target")?;
-    fleet.apply("Tenant", "acme", &json!({"owner": "acme", "class": "operated@1.0.0", "values": {"host": host, "port": port}}))?;
+    fleet.apply("Tenant", "acme", &json!({"owner": "acme", "class": "operated@1.0.0"}))?;
     fleet.run("wait tenant acme")?;
     let (repository, namespace) = (until_backed_up(fleet, "acme").await?, fleet.namespace("acme")?);
     let query = |statement| site.cluster.kubectl(&["-n", &namespace, "exec", "db-1", "--", "psql", "-Atc", statement]);

@@ -6,4 +6,3 @@ spec:
   smartShutdownTimeout: 5
   storage: {size: 512Mi, storageClass: testbed-csi}
   resources: {requests: {cpu: 10m, memory: 512Mi}}
-  env: [{name: KUBERNETES_SERVICE_HOST, value: "{{ values.host }}"}, {name: KUBERNETES_SERVICE_PORT, value: "{{ values.port }}"}]

@@ -1,6 +1,6 @@
 //! Installs the image and both charts on a whole cluster, with the commands of docs/start/installing.md.
 //!
-//! Values adapt the charts to the test bed: it has one node, local volumes, no cluster DNS (see [`roadstead_tests::testbed::serve_dns`]) and no route to Services.
+//! Values adapt the charts to the test bed: it has one node and local volumes.
 //! The certificates come from `roadstead pki`. With `CHART_CERTIFICATES=cert-manager`, they come from cert-manager.
 
 use std::path::PathBuf;
@@ -65,11 +65,6 @@ impl Site {
         run(command.args(arguments.split(' ')).current_dir(self.home.path()))
     }
 
-    /// Fields of a pod that make it use the cluster's name server.
-    fn pod_spec(&self) -> Value {
-        json!({"dnsPolicy": "None", "dnsConfig": {"nameservers": [self.cluster.plane().address().ip()]}})
-    }
-
     async fn install_service(&self) -> Result<()> {
         for number in 0..REPLICAS {
             self.cluster.add_volume(&format!("replica-{number}"), 1024).await?;
@@ -78,7 +73,7 @@ impl Site {
         self.kubectl("label namespace roadstead pod-security.kubernetes.io/enforce=restricted")?;
         let values = json!({
             "storage": {"className": STORAGE_CLASS, "size": "1Gi", "accessMode": "ReadWriteOnce"},
-            "resources": {"requests": {"cpu": "100m", "memory": "64Mi"}}, "separateNodes": false, "podSpec": self.pod_spec(),
+            "resources": {"requests": {"cpu": "100m", "memory": "64Mi"}}, "separateNodes": false,
         });
         self.write("service.json", values)?;
         if self.cert_manager.is_some() { self.install_with_cert_manager() } else { self.install_with_own_certificates() }
@@ -132,12 +127,7 @@ impl Site {
         self.roadstead("apply -f fleet.yaml")?;
         // Retry, because a new group supports join tokens only after it has raised its feature level.
         until("a token is created", || async { self.roadstead("join eu-1 --token-file token") }).await?;
-        let api_server = self.cluster.plane().address();
-        let environment = json!([
-            {"name": "KUBERNETES_SERVICE_HOST", "value": api_server.ip()},
-            {"name": "KUBERNETES_SERVICE_PORT", "value": api_server.port().to_string()},
-        ]);
-        self.write("agent.json", json!({"cluster": "eu-1", "servers": servers(), "env": environment, "podSpec": self.pod_spec()}))?;
+        self.write("agent.json", json!({"cluster": "eu-1", "servers": servers()}))?;
         self.helm(
             "install",
             "roadstead-agent",
@@ -179,9 +169,7 @@ async fn the_charts_run_a_tenant_and_an_upgrade_keeps_it() -> Result<()> {
     let uses_cert_manager = std::env::var("CHART_CERTIFICATES").is_ok_and(|source| source == "cert-manager");
     let cert_manager = uses_cert_manager.then(|| CertManager::start_without_issuers(&cluster)).transpose()?;
     let site = Site { cluster, home: tempfile::tempdir()?, cert_manager };
-    let bridge = site.cluster.plane().address().ip();
-    let _name_server = roadstead_tests::testbed::serve_dns(bridge, site.cluster.plane().client().await?).await?;
-    site.write("resolv.conf", format!("nameserver {bridge}\n"))?;
+    site.write("resolv.conf", format!("nameserver {}\n", site.cluster.name_server().context("the cluster has no DNS")?))?;
     site.cluster.import_archive(&artefact(".oci.tar")?)?;
     live(&site).await.with_context(|| site.logs())
 }

@@ -1,4 +1,4 @@
-# A pod with three ports. CLIENT is replaced by the address of the test.
+# A pod with three ports. CLIENT is replaced by the address of a client.
 apiVersion: roadstead.dev/v1
 kind: Class
 metadata: {name: ports}

@@ -3,8 +3,7 @@
 //!
 //! This part runs only with `cargo xtask test certificates`, because building cert-manager takes minutes.
 //!
-//! The test has two limits. Contour ignores ListenerSets, so only the Ingress serves the certificates. The nodes enforce no network
-//! policies, so the test compares the solver's pod with its policy.
+//! Contour ignores ListenerSets, so only the Ingress serves the certificates.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -11,7 +11,7 @@ use kube::{Api, ResourceExt};
 use roadstead_class::{GATE, GATE_LABEL, PULL_SECRET, pod_size};
 use roadstead_tests::group::Group;
 use roadstead_tests::process::until;
-use roadstead_tests::testbed::{Entry, LoadBalancer};
+use roadstead_tests::testbed::Entry;
 use roadstead_tests::{cli, http};
 use serde_json::json;
 
@@ -33,8 +33,8 @@ pub(super) async fn outlast_faults(group: &mut Group, red: &mut Site, entry: &En
     cli::run(group, 1, &["uncordon", blue.name])?;
     let address = (entry.address(), 80).into();
     let send = async |method: &str, body: &str| http::send_for("slow.example", address, method, "/", body).await;
-    let port = LoadBalancer::start(&red.client, &red.namespace_of(TENANT).await?, "direct").await?;
-    let write = async |line: &str| tokio::try_join!(send("POST", line), http::send(port.address, "POST", "/", line)).map(|both| both.0);
+    let port = red.cluster.node_port(&red.namespace_of(TENANT).await?, "direct", 81).await?;
+    let write = async |line: &str| tokio::try_join!(send("POST", line), http::send(port, "POST", "/", line)).map(|both| both.0);
     let writes = Writes::default();
 
     fill_node(red).await?;
@@ -47,7 +47,7 @@ pub(super) async fn outlast_faults(group: &mut Group, red: &mut Site, entry: &En
     drop(WebSocket::open("slow.example", address).await.context("through both entries")?);
     writes.during(write, until_only_forwarded(group, red)).await.context("after the soak time")?;
     writes.check(&send("GET", "").await?)?;
-    writes.check(&http::get(port.address, "/").await?).context("at the open port")?;
+    writes.check(&http::get(port, "/").await?).context("at the open port")?;
 
     update_behind_gate(group, red, entry, blue).await.context("in an update")?;
     until("the forwarding has ended", || async {

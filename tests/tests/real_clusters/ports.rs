@@ -12,7 +12,7 @@ use roadstead_class::GATE;
 use roadstead_tests::cli;
 use roadstead_tests::group::Group;
 use roadstead_tests::process::{Process, free_address, until};
-use roadstead_tests::testbed::{LoadBalancer, start_registry};
+use roadstead_tests::testbed::REGISTRY;
 use rustix::process::Signal;
 use serde_json::json;
 
@@ -24,8 +24,8 @@ const RECIPE: &str = include_str!("../../../examples/database-service/pgbouncer.
 
 /// Moves a tenant from `red` to `blue`, and purges it.
 pub(super) async fn keep_sessions(group: &Group, red: &Site, blue: &Site) -> Result<()> {
-    let (_registry, registry) = start_registry("secret", &group.folder().join("registry.log"))?;
-    let (server, image) = (format!("--docker-server={registry}"), format!("{registry}/sidecar:1"));
+    let _registries = (red.cluster.start_registry("secret")?, blue.cluster.start_registry("secret")?);
+    let (server, image) = (format!("--docker-server={REGISTRY}"), format!("{REGISTRY}/sidecar:1"));
     for site in [red, blue] {
         site.cluster.import_postgres()?;
         site.cluster.add_volume(TENANT, 200).await?;
@@ -43,9 +43,9 @@ pub(super) async fn keep_sessions(group: &Group, red: &Site, blue: &Site) -> Res
     cli::run(group, 1, &["uncordon", blue.name])?;
 
     let namespace = red.namespace_of(TENANT).await?;
-    let balancer = LoadBalancer::start(&red.client, &namespace, "sql").await?;
+    let node_port = red.cluster.node_port(&namespace, "sql", 5432).await?;
     let password = Api::<Secret>::namespaced(red.client.clone(), &namespace).get("db").await?.data.and_then(|mut it| it.remove("password"));
-    let pooler = Pooler::start(group.folder(), balancer.address, String::from_utf8(password.context("no password")?.0)?)?;
+    let pooler = Pooler::start(group.folder(), node_port, String::from_utf8(password.context("no password")?.0)?)?;
     until("the table exists", || async { pooler.query("CREATE TABLE IF NOT EXISTS entries (client int)") }).await?;
     let mut sessions = pooler.start_sessions()?;
 

@@ -43,7 +43,7 @@ pub(crate) struct Site {
 
 impl Site {
     pub(crate) async fn start(name: &'static str, volumes: usize) -> Result<Self> {
-        Self::of(name, WholeCluster::start_with_dns(name).await?, volumes).await
+        Self::of(name, WholeCluster::start(name).await?, volumes).await
     }
 
     pub(crate) async fn of(name: &'static str, cluster: WholeCluster, volumes: usize) -> Result<Self> {

@@ -33,8 +33,6 @@ pub(crate) fn deployment(name: &str, image: &str) -> Value {
 pub(crate) fn pool(rank: u32) -> Value {
     json!({"kind": "burst", "order": 10 + rank, "cloud": {
         "prices": {"currency": "USD", "nodeHour": rank, "clusterHour": rank, "gbMonth": 0},
-        // The test bed enforces no network policies.
-        "isolation": "waived",
         "quota": {"clusters": 1, "nodes": 1},
         "node": {"cpu": 1, "memory": "2Gi", "pods": 50, "storage": "10Gi", "attachments": 20},
         "giveUpAfter": NEVER, "retryAfter": NEVER, "homeAfter": NEVER, "homeSoak": "0s", "shrinkAfter": NEVER,

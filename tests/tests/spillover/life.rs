@@ -6,10 +6,10 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet};
-use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Secret, Service};
-use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
-use kube::{Api, Client, ResourceExt};
+use k8s_openapi::api::apps::v1::Deployment;
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Secret, Service};
+use kube::api::{ListParams, Patch, PatchParams};
+use kube::{Api, Client};
 use roadstead_api::v1::{OrderProgress, OrderStage};
 use roadstead_tests::group::{Group, Options, binary};
 use roadstead_tests::joined::{self, AGENT, IMAGE, SYSTEM};
@@ -34,7 +34,7 @@ struct Site {
 
 impl Site {
     async fn start(name: &str) -> Result<Self> {
-        let (cluster, mut volumes) = (WholeCluster::start_with_dns(name).await?, Vec::new());
+        let (cluster, mut volumes) = (WholeCluster::start(name).await?, Vec::new());
         for number in 0..TENANTS.len() {
             volumes.push(cluster.add_volume(&format!("v{number}"), 1024).await?);
         }
@@ -93,7 +93,7 @@ impl World {
     async fn live(&self) -> Result<()> {
         let Self { fleet, management, .. } = self;
         self.rented.cluster.import_program(IMAGE, &binary()?)?;
-        // No pod of the agent may start before it has the API server's address.
+        // The agent must not connect before the test expects it.
         self.rented.cluster.let_pods_start(false).await?;
         self.put_add_on("testbed.local/missing:1").await?;
         management.put_secret("registry", "password", true).await?;
@@ -179,7 +179,7 @@ impl World {
     /// Tenants wait until the agent has connected, the Cluster is available, and the check has passed.
     async fn joins(&self) -> Result<()> {
         let Self { fleet, rented, .. } = self;
-        give_the_agent_its_api_server(rented).await?;
+        rented.cluster.let_pods_start(true).await?;
         until("the agent has connected", || async {
             let orders = fleet.orders().await?.orders;
             ensure!(orders.iter().any(|order| order.has_agent), "{orders:?}");
@@ -255,28 +255,4 @@ impl World {
         management.hold(RENTED, false).await?;
         fleet.until_ended(RENTED).await
     }
-}
-
-/// Adds the API server's address to the agent's pods, which cannot reach Services in the test bed. Then lets them start.
-async fn give_the_agent_its_api_server(site: &Site) -> Result<()> {
-    const HOST: &str = "KUBERNETES_SERVICE_HOST";
-    let address = site.cluster.plane().address();
-    let environment =
-        json!([{"name": HOST, "value": address.ip()}, {"name": "KUBERNETES_SERVICE_PORT", "value": address.port().to_string()}]);
-    let patch = Patch::Strategic(json!({"spec": {"template": {"spec": {"containers": [{"name": "agent", "env": environment}]}}}}));
-    let generation =
-        Api::<Deployment>::namespaced(site.client.clone(), SYSTEM).patch(AGENT, &PatchParams::default(), &patch).await?.metadata.generation;
-    let (sets, pods) = (Api::<ReplicaSet>::namespaced(site.client.clone(), SYSTEM), Api::<Pod>::namespaced(site.client.clone(), SYSTEM));
-    until("only pods with the address are left", || async {
-        let deployment = Api::<Deployment>::namespaced(site.client.clone(), SYSTEM).get(AGENT).await?;
-        ensure!(deployment.status.and_then(|status| status.observed_generation) >= generation, "the controller is behind");
-        for set in sets.list(&ListParams::default()).await?.iter().filter(|set| !json!(set.spec).to_string().contains(HOST)) {
-            sets.delete(&set.name_any(), &DeleteParams::background()).await?;
-        }
-        let all = pods.list(&ListParams::default()).await?;
-        ensure!(all.iter().all(|pod| json!(pod.spec).to_string().contains(HOST)), "an old pod is left");
-        Ok(())
-    })
-    .await?;
-    site.cluster.let_pods_start(true).await
 }

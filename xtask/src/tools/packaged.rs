@@ -23,7 +23,7 @@ pub(crate) fn restic(step: &Step) -> Result<Tool> {
     install(step, "restic", RESTIC, "restic", Some(RESTIC_MODULE))
 }
 
-/// SeaweedFS, the S3 server of the step `backups`, and curl, which creates the bucket. The releases of SeaweedFS are no versions of a Go module.
+/// SeaweedFS, the S3 server for backups, and curl, which creates the bucket. The releases of SeaweedFS are no versions of a Go module.
 pub(crate) fn s3_server(step: &Step) -> Result<Tool> {
     Ok(debian(step, || answers("curl", "--version"), "curl")?.and(install(step, "weed", "4.18", "seaweedfs", None)?))
 }

@@ -104,7 +104,7 @@ async fn start(Arguments { count, full }: Arguments) -> Result<Fleet> {
     println!("starting {count} clusters and a placement service; this takes about a minute (Ctrl-C ends it)");
     let names: Vec<String> = (1..=count).map(|number| format!("eu-{number}")).collect();
     let clusters = try_join_all(names.iter().map(|name| async move {
-        let cluster = WholeCluster::start_with_dns(name).await.with_context(|| format!("cluster {name} did not start"))?;
+        let cluster = WholeCluster::start(name).await.with_context(|| format!("cluster {name} did not start"))?;
         for number in 0..VOLUMES {
             cluster.add_volume(&format!("volume-{number}"), VOLUME_MIB).await?;
         }

@@ -15,7 +15,6 @@ spec:
   resources: {requests: {cpu: 10m, memory: 512Mi}}
   bootstrap: {initdb: {postInitSQL: [grant all on schema public to app]}}
   probes: {startup: {periodSeconds: 2}, readiness: {periodSeconds: 2}}
-  env: [{name: KUBERNETES_SERVICE_HOST, value: api-host}, {name: KUBERNETES_SERVICE_PORT, value: api-port}]
 ---
 apiVersion: v1
 kind: Service

@@ -1,0 +1,133 @@
+//! One pair of clusters as providers run them, and one scenario each for sleep, adoption, a move, and a backup with a failover.
+//!
+//! In reading order: [`pair`] (the clusters), [`cloud`] (what they have of a cloud), [`flows`] (who reaches whom), this module.
+
+mod pair;
+mod cloud;
+mod flows;
+
+use anyhow::{Context, Result, ensure};
+use roadstead_tests::process::until;
+use serde_json::{Value, json};
+
+use self::pair::{BLUE, Pair, RED, file};
+
+const WAIT: &str = "--wait --timeout 5m";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 3)]
+async fn tenants_sleep_are_adopted_move_and_fail_over_behind_kube_proxy_and_enforced_policies() -> Result<()> {
+    let mut pair = Pair::start().await?;
+    let in_red = async {
+        sleep(&pair).await.context("sleep")?;
+        adoption(&pair).await.context("adoption")?;
+        moving(&pair).await.context("move")
+    };
+    tokio::try_join!(check(&pair), in_red).with_context(|| pair.state())?;
+    failover(&mut pair).await.with_context(|| pair.state()).context("failover")
+}
+
+async fn check(pair: &Pair) -> Result<()> {
+    let output = tokio::process::Command::from(pair.command(BLUE, "check blue --within 5m -o json")?).kill_on_drop(true).output().await?;
+    let report: Value = serde_json::from_slice(&output.stdout).with_context(|| String::from_utf8_lossy(&output.stderr).into_owned())?;
+    let others = report["checks"].as_array().into_iter().flatten().filter(|it| it["result"] != "Passed").map(|it| &it["check"]);
+    ensure!(output.status.success() && others.eq(["certificate", "move"]), "{report:#}");
+    Ok(())
+}
+
+async fn sleep(pair: &Pair) -> Result<()> {
+    for (name, denies) in [("acme", false), ("bolt", true)] {
+        pair.apply_shop(name, &json!({"denyEgress": denies, "constraints": {"cluster": "red"}}))?;
+    }
+    for name in ["acme", "bolt"] {
+        pair.create_table(name).await?;
+    }
+    let uses_gate =
+        |name| Ok::<_, anyhow::Error>(pair.kubectl_in(RED, name, "get service web -o jsonpath={.spec.selector}")?.contains("shared"));
+    pair.while_ordering(
+        "acme",
+        until("the shared gate is in the path", async || (uses_gate("acme")? && uses_gate("bolt")?).then_some(()).context("it is not")),
+    )
+    .await?;
+    flows::check(pair).await.context("flows")?;
+
+    pair.clusters.put_to_sleep(&["acme", "bolt"]).await?;
+    until("a placeholder keeps room for one of the two", async || {
+        let phases = pair.kubectl(RED, "get pods -n roadstead-gates -l app.kubernetes.io/name=roadstead-margin -o jsonpath={..phase}")?;
+        ensure!(phases == "Running", "{phases}");
+        Ok(())
+    })
+    .await?;
+    ensure!(pair.kubectl_in(RED, "acme", "get pods -o name")?.is_empty(), "a sleeper has pods");
+    pair.while_ordering("acme", async { Ok(()) }).await
+}
+
+/// The update puts a gate between the worker and the web pod.
+async fn adoption(pair: &Pair) -> Result<()> {
+    pair.kubectl(RED, &format!("apply -f {}", file("legacy.yaml")))?;
+    pair.create_table("legacy").await?;
+    pair.kubectl(RED, "wait -n legacy pods --all --for=condition=Ready --timeout=300s")?;
+    let pods = || pair.kubectl(RED, "get pods -n legacy -l app -o jsonpath={..metadata.uid}{..restartCount}");
+    let (before, worker) = (pods()?, pair.pod(RED, "legacy", "app=worker")?);
+    let service = std::net::SocketAddr::new(pair.kubectl(RED, "get service web -n legacy -o jsonpath={.spec.clusterIP}")?.parse()?, 80);
+    pair.while_ordering("legacy", async {
+        pair.run("adopt --cluster red --selector app=legacy --out legacy").await?;
+        pair.run(&format!("adopt --cluster red -f legacy {WAIT}")).await?;
+        ensure!(pods()? == before, "the adoption has restarted a pod");
+        let folder = pair.clusters.group.folder();
+        let class = std::fs::read_to_string(folder.join("legacy/legacy-1.0.0.yaml"))?;
+        std::fs::write(folder.join("next.yaml"), class.replace("version: 1.0.0", "version: 2.0.0").replace("OLD_SETTING", "NEW_SETTING"))?;
+        pair.run("apply -f next.yaml").await?;
+        pair.run("rollout legacy@2.0.0 --soak 0s").await?;
+        until("the gate is in the path", async || {
+            let selector = pair.kubectl(RED, "get service web -n legacy -o jsonpath={.spec.selector}")?;
+            selector.contains("gate").then_some(()).context(selector)
+        })
+        .await?;
+        until("the web pod is replaced", async || {
+            if !worker.reaches(service) {
+                return Ok(Err(anyhow::anyhow!("the worker has lost its way to the Service")));
+            }
+            let found = pair.kubectl(RED, "get pods -n legacy -l app=web -o jsonpath={..env[*].name}{..containerStatuses[*].ready}")?;
+            (found == "NEW_SETTINGtrue").then_some(Ok(())).context(found)
+        })
+        .await?
+    })
+    .await
+}
+
+async fn moving(pair: &Pair) -> Result<()> {
+    pair.apply_shop("acme", &json!({"backup": {"store": "vault", "every": "24h"}}))?;
+    pair.while_ordering("acme", async {
+        let said = pair.run(&format!("move acme --to blue --max-stop 1h {WAIT}")).await?;
+        ensure!(!said.contains("warning") && pair.clusters.status("acme")?["cluster"] == "blue", "{said}");
+        Ok(())
+    })
+    .await
+}
+
+async fn failover(pair: &mut Pair) -> Result<()> {
+    pair.run(&format!("migration finish acme {WAIT}")).await?;
+    pair.clusters.ask(BLUE, "acme", ("POST", "/"), "only in blue").await?;
+    let saved = pair.clusters.ask(BLUE, "acme", ("GET", "/all"), "").await?;
+    pair.run(&format!("backup acme {WAIT}")).await?;
+    ensure!(pair.clusters.status("acme")?["backup"]["newest"]["consistency"] == "Snapshot");
+    until("only the last snapshot is left", async || {
+        let left = pair.kubectl_in(BLUE, "acme", "get volumesnapshots,pvc -o jsonpath={.items[*].kind}")?;
+        (left == "VolumeSnapshot PersistentVolumeClaim").then_some(()).context(left)
+    })
+    .await?;
+
+    pair.lose_blue();
+    pair.apply("Policy", "default", &json!({"silentAfter": "30s"}))?;
+    let plan = until("a failover has a place for the tenant", async || {
+        ensure!(pair.run("get cluster blue -o json").await?.contains("\"silent\": true"), "the cluster is not silent yet");
+        let name = pair.run("plan failover blue -o name").await?.lines().next().unwrap_or_default().to_owned();
+        let plan = pair.run(&format!("plan show {name} -o json")).await?;
+        plan.contains("\"target\": \"red\"").then_some(name).context(plan)
+    })
+    .await?;
+    pair.run(&format!("plan apply {plan} --confirm-stopped --restore --recovery-key recovery.key --watch")).await?;
+    let found = until("the shop answers", || pair.clusters.ask(RED, "acme", ("GET", "/all"), "")).await?;
+    ensure!(found == saved, "{found}");
+    Ok(())
+}
