@@ -306,11 +306,10 @@ async fn live(site: &Site) -> Result<()> {
     let names: BTreeSet<&String> = pods.keys().collect();
     ensure!(names.contains(&second) && !names.contains(&first), "{names:?}");
     pods.values().try_for_each(is_confined)?;
-    // Nothing on this machine enforces network policies. The first pod left its check of the policies unfinished; the next check must still
-    // succeed.
+    // The first pod left its check of the policies unfinished; the next check must still succeed.
     site.until_reported("the agent reports whether network policies are enforced", |status| {
         let found = &status["details"]["networkPolicies"];
-        (&found["ingress"], &found["egress"]) == (&json!("NotEnforced"), &json!("NotEnforced"))
+        (&found["ingress"], &found["egress"]) == (&json!("Enforced"), &json!("Enforced"))
     })
     .await?;
     // The second pod must keep the lease, unless it was stalled so long that it lost the lease.

@@ -11,7 +11,8 @@ use proc_macro2::{TokenStream, TokenTree};
 
 const LAYERS: [&str; 5] = ["model", "ledger", "state", "rules", "apply"];
 /// The calls and attributes whose strings are never stored.
-const NOT_STORED: [&str; 9] = ["doc", "serde", "cfg", "expect", "assert", "debug_assert", "debug_assert_eq", "unreachable", "panic"];
+const NOT_STORED: [&str; 10] =
+    ["doc", "serde", "cfg", "allow", "expect", "assert", "debug_assert", "debug_assert_eq", "unreachable", "panic"];
 
 fn collect_files(path: &Path, texts: &mut BTreeSet<String>) {
     if path.is_dir() {

@@ -78,19 +78,21 @@ async fn adoption(pair: &Pair) -> Result<()> {
         std::fs::write(folder.join("next.yaml"), class.replace("version: 1.0.0", "version: 2.0.0").replace("OLD_SETTING", "NEW_SETTING"))?;
         pair.run("apply -f next.yaml").await?;
         pair.run("rollout legacy@2.0.0 --soak 0s").await?;
-        until("the gate is in the path", async || {
+        let uses_gate = || {
             let selector = pair.kubectl(RED, "get service web -n legacy -o jsonpath={.spec.selector}")?;
             selector.contains("gate").then_some(()).context(selector)
+        };
+        until("the worker reaches the Service through the gate", async || {
+            uses_gate()?;
+            ensure!(worker.reaches(service), "it is refused");
+            uses_gate()
         })
         .await?;
         until("the web pod is replaced", async || {
-            if !worker.reaches(service) {
-                return Ok(Err(anyhow::anyhow!("the worker has lost its way to the Service")));
-            }
             let found = pair.kubectl(RED, "get pods -n legacy -l app=web -o jsonpath={..env[*].name}{..containerStatuses[*].ready}")?;
-            (found == "NEW_SETTINGtrue").then_some(Ok(())).context(found)
+            (found == "NEW_SETTINGtrue").then_some(()).context(found)
         })
-        .await?
+        .await
     })
     .await
 }
