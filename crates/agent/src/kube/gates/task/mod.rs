@@ -21,7 +21,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
-use self::partly_started::PartlyStarted;
+use self::partly_started::{LastPartly, PartlyStarted};
 use super::control::Control;
 use super::objects::Start;
 use super::shared::SharedGate;
@@ -38,6 +38,8 @@ const TICKS: [Duration; 3] = [Duration::from_millis(20), Duration::from_millis(2
 const CALL_EVERY: Duration = Duration::from_secs(1);
 /// How long a change of the Service is given to reach all proxies of the entry, and requests on the old path to end.
 const SETTLE: Duration = Duration::from_secs(5);
+/// How long the cluster's network is given to follow a new policy, selector or ready pod.
+const SPREADS_WITHIN: Duration = Duration::from_secs(2);
 /// A gate that is not ready after this time has failed. It may have to pull its image.
 const READY_WITHIN: Duration = Duration::from_secs(60);
 /// The same once an error shows why it is not ready, or once it is in the path, and only lacks a request through the entry.
@@ -58,6 +60,7 @@ pub(super) struct Task {
     progress: watch::Sender<Progress>,
     gate: Known,
     sharing: Sharing,
+    last_partly: LastPartly,
 }
 
 /// What the task knows of the present gate.
@@ -124,7 +127,17 @@ impl Task {
         wish: watch::Sender<Wish>,
         progress: watch::Sender<Progress>,
     ) -> Self {
-        Self { writer, shared, facts, key, wish, progress, gate: Known::default(), sharing: Sharing::default() }
+        Self {
+            writer,
+            shared,
+            facts,
+            key,
+            wish,
+            progress,
+            gate: Known::default(),
+            sharing: Sharing::default(),
+            last_partly: LastPartly::default(),
+        }
     }
 
     /// Runs until it is aborted.
@@ -231,6 +244,7 @@ impl Task {
 
     fn has_started(&mut self, work: &TenantWork<'_>, plan: &GatePlan) -> bool {
         let start = if self.wish.borrow().is_stopping() { Start::NotBegun } else { work.start(plan) };
+        let start = self.last_partly.seen_by_pods(start, Instant::now());
         let passes = self.gate.call.as_ref().is_some_and(|call| call.order == Order::Pass);
         self.gate.partly_started.take_if(|_| start != Start::Partly || passes);
         let patience = if plan.holds_further_services() { ROUTED_WITHIN } else { OTHERS_WITHIN };

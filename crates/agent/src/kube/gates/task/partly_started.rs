@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::{SPREADS_WITHIN, Start};
+
 /// The wait while the pod of a StatefulSet is replaced, which is usually the database. It may use its grace period of 30 s, and its
 /// successor must attach the disk.
 const REPLACED_WITHIN: Duration = Duration::from_secs(55);
@@ -24,9 +26,36 @@ impl PartlyStarted {
     }
 }
 
+/// When a tenant was last seen partly started.
+#[derive(Default)]
+pub(super) struct LastPartly(Option<Instant>);
+
+impl LastPartly {
+    /// The start as the tenant's pods see it: the Service of the last workload refuses them until kube-proxy has followed its readiness.
+    pub(super) fn seen_by_pods(&mut self, start: Start, now: Instant) -> Start {
+        match start {
+            Start::NotBegun | Start::Begun => self.0 = None,
+            Start::Partly => self.0 = Some(now),
+            Start::Complete if self.0.is_some_and(|at| now - at < SPREADS_WITHIN) => return Start::Partly,
+            Start::Complete => {}
+        }
+        start
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn requests_wait_for_kube_proxy_only_if_another_workload_is_the_last_one() {
+        let complete_after = |before: Start| {
+            let (began, mut last) = (Instant::now(), LastPartly::default());
+            last.seen_by_pods(before, began);
+            (0..).find(|second| last.seen_by_pods(Start::Complete, began + Duration::from_secs(*second)) == Start::Complete)
+        };
+        assert_eq!([Start::Begun, Start::Partly].map(complete_after), [Some(0), Some(2)]);
+    }
 
     #[test]
     fn requests_wait_longer_for_the_successor_of_a_pod_but_not_for_ever() {

@@ -13,7 +13,7 @@ use roadstead_gate::{Destination, Sleep, reaches_gate};
 use serde_json::json;
 use tokio::time::Instant;
 
-use super::{CALL_EVERY, OTHERS_WITHIN, READY_WITHIN, SETTLE, TICKS, Task};
+use super::{CALL_EVERY, OTHERS_WITHIN, READY_WITHIN, SETTLE, SPREADS_WITHIN, TICKS, Task};
 use crate::interpreter::Failed;
 use crate::kube::actions::TenantWork;
 use crate::kube::errors;
@@ -23,8 +23,6 @@ use crate::kube::gates::wish::{Wish, plan_of};
 use crate::kube::object::forwarder::shared_gate_policy;
 use crate::kube::object::managed_fields::MANAGER;
 
-/// How long the cluster's network is given to follow a new policy or selector.
-const SPREADS_WITHIN: Duration = Duration::from_secs(2);
 /// How long the entry may need to send a request to the gate, and the pause before another attempt.
 const PROOF: (Duration, Duration) = (Duration::from_secs(20), Duration::from_secs(1800));
 /// The annotation of the tenant's policy with a digest of all objects that the gate needs. It is written last.
@@ -35,7 +33,8 @@ impl Task {
         let (intent, sharing) = (&work.desired.intent, &mut self.sharing);
         // A new agent may wake a tenant before this task has seen it sleep.
         let may_be_starting = sharing.is_dormant && intent.role == Role::Run || intent.wakes();
-        let start = plan_of(work.desired).filter(|_| may_be_starting).map(|plan| work.start(plan));
+        let start =
+            plan_of(work.desired).filter(|_| may_be_starting).map(|plan| self.last_partly.seen_by_pods(work.start(plan), Instant::now()));
         let start = start.map(|start| if wish.is_stopping() { Start::NotBegun } else { start });
         sharing.partly_started = (start == Some(Start::Partly)).then(|| sharing.partly_started.unwrap_or_else(Instant::now));
         let is_starting =
