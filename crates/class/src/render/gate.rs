@@ -121,6 +121,7 @@ impl Renderer<'_> {
         let policy = json!({"podSelector": pods, "policyTypes": ["Ingress", "Egress"], "ingress": ingress, "egress": egress});
         let mut objects = vec![self.own("networking.k8s.io/v1", "NetworkPolicy", GATE, json!({"spec": policy}))];
         objects.extend(services.iter().map(|taken| self.own("v1", "Service", &taken.origin, json!({"spec": origin(taken)}))));
+        objects.extend(for_sessions(&listened).map(|spec| self.own("v1", "Service", GATE, json!({"spec": spec}))));
         objects.push(self.proxy_deployment(GATE, GATE_LABEL, &self.gate_pod(image, &listened, &services)));
         let gated = |it: &Taken<'_>| GatedService {
             id: it.service.id.clone(),
@@ -199,6 +200,13 @@ fn origin(taken: &Taken<'_>) -> Value {
         origin["publishNotReadyAddresses"] = json!(true);
     }
     origin
+}
+
+/// A Service without clients. Cilium resets the sessions of a port that is in no Service, as the gate's are after it has left the path.
+fn for_sessions(listened: &Listened<'_>) -> Option<Value> {
+    let open = listened.iter().filter(|(_, (port, _))| port.used == Use::Open);
+    let ports: Vec<Value> = open.map(|(number, _)| json!({"name": format!("port-{number}"), "port": number})).collect();
+    (!ports.is_empty()).then(|| json!({"selector": {GATE_LABEL: "true"}, "ports": ports, "publishNotReadyAddresses": true}))
 }
 
 /// The rules that open a port of a Service's pods to clients outside of the namespace. The gate takes the same clients, and no others.

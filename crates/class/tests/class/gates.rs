@@ -132,13 +132,16 @@ fn gate_for_ports(services: &[(&str, &str, Value)]) -> Option<GatePlan> {
 fn the_gate_of_an_open_port_runs_beside_the_pod_and_reaches_only_the_relay() {
     let local = "type: LoadBalancer, externalTrafficPolicy: Local, selector: {app: web}, ports: [{port: 22, targetPort: 2222}]";
     let plan = gate_for_ports(&[("ssh", local, json!({"cidrs": ["192.0.2.0/24"], "namespaces": ["ops"]}))]).unwrap();
-    let (port, pod) = (&plan.open_ports[0], &plan.objects[2].body["spec"]["template"]["spec"]);
+    let (port, pod) = (&plan.open_ports[0], &plan.objects[3].body["spec"]["template"]["spec"]);
     assert_eq!((&plan.hostname, plan.services[0].follows_slowly), (&None, false));
     assert_eq!((port.name.as_str(), port.port, &port.clients[..]), ("ssh:22", 2222, &["192.0.2.0/24".to_owned()][..]));
     assert_eq!(pod["containers"][0]["args"], json!([format!("--open-port=2222@{}", origin_of("ssh"))]));
     assert!(pod["affinity"].to_string().contains(r#"{"app":"web"}"#) && pod["volumes"][0]["secret"].is_object(), "{pod}");
     let relay = json!([{"to": [{"ipBlock": {"cidr": "203.0.113.9/32"}}], "ports": [{"protocol": "TCP", "port": 7440}]}]);
     assert_eq!(plan.objects[0].body["spec"]["egress"], relay);
+    let for_sessions = &plan.objects[2].body["spec"];
+    assert_eq!(for_sessions["selector"], plan.objects[3].body["spec"]["selector"]["matchLabels"]);
+    assert_eq!(for_sessions["ports"], json!([{"name": "port-2222", "port": 2222}]));
 }
 
 #[test]

@@ -252,7 +252,7 @@ impl TenantWork<'_> {
         let policy = ObjectId { api_version: "networking.k8s.io/v1".to_owned(), kind: "NetworkPolicy".to_owned(), name: GATE.to_owned() };
         let origins = if self.has_shared_gate() { Vec::new() } else { self.origins() };
         let secret = self.rendered().is_ok_and(|rendered| !renders_secret(rendered, GATE)).then(|| core_object("Secret", GATE));
-        for id in origins.into_iter().chain(secret).chain([policy, core_object("ConfigMap", GATE)]) {
+        for id in origins.into_iter().chain(secret).chain([core_object("Service", GATE), policy, core_object("ConfigMap", GATE)]) {
             self.delete_if_present(&id).await?;
         }
         Ok(true)

@@ -19,7 +19,7 @@ pub(crate) mod strategy;
 pub(crate) mod claim_size;
 
 use kube::api::DynamicObject;
-use roadstead_class::{EPOCH_LABEL, GATE_LABEL, SHARED_GATE, TENANT_LABEL, pod_size, scales};
+use roadstead_class::{EPOCH_LABEL, GATE, GATE_LABEL, SHARED_GATE, TENANT_LABEL, pod_size, scales};
 use roadstead_core::model::{Epoch, PodSize, TenantId};
 use serde_json::Value;
 
@@ -188,7 +188,7 @@ impl LiveObject {
             },
             has_other_strategy: rolling_update::has_other_strategy(&kind.kind, &live),
             is_replacing_pods: ready::is_replacing_pods(&kind.kind, &live),
-            leads_to_gate: kind.kind == "Service" && live["spec"]["selector"][GATE_LABEL].is_string(),
+            leads_to_gate: kind.kind == "Service" && live["spec"]["selector"][GATE_LABEL].is_string() && live["metadata"]["name"] != GATE,
             leads_to_shared_gate: kind.kind == "Service" && live["spec"]["selector"][GATE_LABEL] == SHARED_GATE,
             has_balancer_class: live["spec"]["loadBalancerClass"].is_string(),
             prefers_holder: holder_node::is_preferred(&live),
