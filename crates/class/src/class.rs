@@ -173,6 +173,12 @@ impl Class {
         self.template.secrets.written.iter().any(|secret| matches!(secret.source, SecretSource::Generate { .. } | SecretSource::Given(_)))
     }
 
+    /// Whether an operator runs pods of the tenant, and the class has egress. Such pods often call the API server.
+    #[must_use]
+    pub fn has_operator_and_egress(&self) -> bool {
+        !self.template.operator_volumes.is_empty() && !self.template.egress.is_empty()
+    }
+
     /// Whether two tenants with the same `tenant.uid` could share something outside of their clusters, such as a cloud's database.
     #[must_use]
     pub fn names_outside_by_uid(&self) -> bool {

@@ -26,10 +26,8 @@ async fn a_database_of_an_operator_stops_and_moves_and_hooks_run_in_order() -> R
 /// The first version gets an edit without which no later one would work.
 fn prepare(group: &Group, sites: &[Site; 2]) -> Result<()> {
     sites.iter().try_for_each(|site| site.cluster.start_database_operator())?;
-    // The database's pods call the API server, and the operator calls them.
-    let network = "\n  network:\n    egress: [{cidr: 10.200.0.0/16}]
-    open: [{pods: {cnpg.io/cluster: db}, port: 8000, from: {namespaces: [cnpg-system]}}]\n";
-    apply(group, &import(group, 1, &[])?.replace("\n  network:\n", network))
+    // The database's pods call the API server.
+    apply(group, &import(group, 1, &[])?.replace("\n  network: {", "\n  network: {egress: [{cidr: 10.200.0.0/16}], "))
 }
 
 fn import(group: &Group, release: u32, flags: &[&str]) -> Result<String> {

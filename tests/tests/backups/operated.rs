@@ -1,6 +1,7 @@
 //! A database of CloudNativePG is damaged, so that its operator does not stop it. Later, its namespace is deleted, and it is cloned.
 
 use anyhow::{Context, Result, ensure};
+use roadstead_tests::cli;
 use roadstead_tests::process::until;
 use serde_json::json;
 
@@ -42,7 +43,9 @@ async fn live(fleet: &Fleet, site: &Site) -> Result<()> {
     fleet.run("restore acme --accept-loss --wait")?;
     assert_eq!(query("table notes")?.trim(), "saved");
 
-    fleet.run("clone acme twin --wait")?;
+    let warned = super::Finished::new(&cli::command(&fleet.group, 1, &["clone", "acme", "twin", "--dry-run"])?.output()?).text;
+    ensure!(warned.contains("starts only with `--egress`"), "{warned}");
+    fleet.run("clone acme twin --egress --wait")?;
     let twin = fleet.namespace("twin")?;
     let uri = site.kubectl(&format!("-n {twin} get secret db-app -o go-template={{{{.data.uri|base64decode}}}}"))?;
     assert!(uri.contains(&format!("@db-rw.{twin}:")), "the clone's Secret names another database");
