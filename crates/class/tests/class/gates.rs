@@ -36,7 +36,7 @@ fn a_gate_takes_the_ports_and_clients_of_the_pods_and_the_route_keeps_its_backen
     let rendered = moved("ports: [{name: a, port: 80, targetPort: http}, {name: b, port: 22, targetPort: 2222}]", &open, fixtures::site());
     assert_eq!(ingress(&rendered)["spec"]["rules"][0]["http"]["paths"][0]["backend"]["service"]["name"], "web");
     let Some(Ok(GatePlan { objects, .. })) = &rendered.gate else { panic!("{:?}", rendered.gate) };
-    let [policy, origin, deployment] = [0, 1, 2].map(|index| &objects[index].body["spec"]);
+    let [policy, origin, deployment] = [0, 1, 3].map(|index| &objects[index].body["spec"]);
     assert_eq!(policy["ingress"][0]["ports"][0]["port"], "http");
     assert_eq!(
         policy["ingress"][1],

@@ -38,8 +38,6 @@ const TICKS: [Duration; 3] = [Duration::from_millis(20), Duration::from_millis(2
 const CALL_EVERY: Duration = Duration::from_secs(1);
 /// How long a change of the Service is given to reach all proxies of the entry, and requests on the old path to end.
 const SETTLE: Duration = Duration::from_secs(5);
-/// How long the cluster's network is given to follow a new policy, selector or ready pod.
-const SPREADS_WITHIN: Duration = Duration::from_secs(2);
 /// A gate that is not ready after this time has failed. It may have to pull its image.
 const READY_WITHIN: Duration = Duration::from_secs(60);
 /// The same once an error shows why it is not ready, or once it is in the path, and only lacks a request through the entry.

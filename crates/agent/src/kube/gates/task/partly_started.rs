@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{SPREADS_WITHIN, Start};
+use crate::kube::gates::objects::Start;
 
+/// How long the cluster's network is given to follow a new policy, selector or ready pod.
+pub(super) const SPREADS_WITHIN: Duration = Duration::from_secs(2);
 /// The wait while the pod of a StatefulSet is replaced, which is usually the database. It may use its grace period of 30 s, and its
 /// successor must attach the disk.
 const REPLACED_WITHIN: Duration = Duration::from_secs(55);

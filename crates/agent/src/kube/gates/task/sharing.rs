@@ -13,7 +13,8 @@ use roadstead_gate::{Destination, Sleep, reaches_gate};
 use serde_json::json;
 use tokio::time::Instant;
 
-use super::{CALL_EVERY, OTHERS_WITHIN, READY_WITHIN, SETTLE, SPREADS_WITHIN, TICKS, Task};
+use super::partly_started::SPREADS_WITHIN;
+use super::{CALL_EVERY, OTHERS_WITHIN, READY_WITHIN, SETTLE, TICKS, Task};
 use crate::interpreter::Failed;
 use crate::kube::actions::TenantWork;
 use crate::kube::errors;
