@@ -46,16 +46,15 @@ pub(super) async fn check(pair: &Pair) -> Result<()> {
     let blocks = pair.kubectl(RED, &format!("get networkpolicies -n {GATE_NAMESPACE} -o name"))?;
     ensure!(blocks.contains("/ports."), "six ports with the same clients need a block: {blocks}");
 
-    let mut targets = vec![allowed, denied, unlisted, mover.port(5353), gate.port(SHARED_GATE_READY_PORT)];
-    targets.extend([&acme, &bolt].into_iter().flat_map(|it| [&[it.service, it.pod.port(8080)], &it.at_gate[..]].concat()));
     let own = |it: &Shop| [&[it.service, it.pod.port(8080)], &it.at_gate[..]].concat();
     let outside = vec![allowed, denied, unlisted, mover.port(5353)];
+    let targets = [outside.clone(), vec![gate.port(SHARED_GATE_READY_PORT)], own(&acme), own(&bolt)].concat();
     let flows = [
         ("node", node, targets.clone()),
         ("acme", &acme.pod, [vec![allowed], own(&acme)].concat()),
         ("bolt", &bolt.pod, own(&bolt)),
         ("monitor", &monitor, [&outside, &acme.at_gate[1..], &bolt.at_gate[1..]].concat()),
-        ("stranger", &stranger, outside),
+        ("stranger", &stranger, outside.clone()),
     ];
     for (name, from, expected) in flows {
         until(&format!("{name} reaches what it may"), async || {
@@ -64,9 +63,6 @@ pub(super) async fn check(pair: &Pair) -> Result<()> {
         })
         .await?;
     }
-    ensure!(
-        ![allowed, denied, unlisted, mover.port(5353)].into_iter().any(|to| gate.reaches(to)),
-        "the shared gate reaches more than tenants"
-    );
+    ensure!(!outside.into_iter().any(|to| gate.reaches(to)), "the shared gate reaches more than tenants");
     Ok(())
 }

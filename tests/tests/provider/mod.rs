@@ -1,6 +1,6 @@
 //! One pair of clusters as providers run them, and one scenario each for sleep, adoption, a move, and a backup with a failover.
 //!
-//! In reading order: [`pair`] (the clusters), [`cloud`] (what they have of a cloud), [`flows`] (who reaches whom), this module.
+//! In reading order: [`pair`] (the clusters), [`cloud`] (what they have of a cloud), [`flows`] (the allowed connections), this module.
 
 mod pair;
 mod cloud;

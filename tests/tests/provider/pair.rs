@@ -72,7 +72,7 @@ impl Pair {
     /// Returns both outputs.
     pub(super) async fn run(&self, line: &str) -> Result<String> {
         let output = tokio::process::Command::from(self.command(RED, line)?).kill_on_drop(true).output().await?;
-        let text = [output.stdout, output.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).concat();
+        let text = cli::Finished::new(&output).text;
         println!("roadstead {line}\n{text}");
         output.status.success().then_some(text.clone()).with_context(|| format!("`roadstead {line}` has failed:\n{text}"))
     }

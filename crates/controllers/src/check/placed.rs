@@ -43,8 +43,12 @@ impl Run {
         send!(self.service, "change the tenant", placement, update_tenant, request).map(drop).map_err(text)
     }
 
+    pub(super) async fn tenant_status(&self) -> Result<v1::TenantStatus, String> {
+        Ok(self.service.tenant(&self.name, false).await.map_err(text)?.status.unwrap_or_default())
+    }
+
     async fn runs(&self) -> Result<(), String> {
-        let status = self.service.tenant(&self.name, false).await.map_err(text)?.status.unwrap_or_default();
+        let status = self.tenant_status().await?;
         if status.phase() == v1::Phase::Running {
             return Ok(());
         }

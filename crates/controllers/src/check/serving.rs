@@ -30,7 +30,10 @@ struct Tenant<'a> {
 impl Run {
     pub(super) async fn serve_and_restore(&self, rendered: &Rendered, earlier: &[Finding]) -> Vec<Finding> {
         let (entry, store) = (self.reachable_entry(rendered, earlier).await, self.store(earlier).await);
-        let sleep = entry.clone().and(self.has_sleepers().await);
+        let sleep = match &entry {
+            Ok(_) => self.has_sleepers().await,
+            Err(why) => Err(why.clone()),
+        };
         let is_cordoned = self.cluster.spec.as_ref().is_some_and(|spec| spec.cordoned || spec.draining);
         let placed = match (&entry, &store) {
             (Err(why), Err(_)) => Err(Finding::skipped("", why)),
@@ -144,10 +147,6 @@ fn judge(backup: &v1::Backup, store: &str) -> Finding {
 }
 
 impl Tenant<'_> {
-    async fn status(&self) -> Result<v1::TenantStatus, String> {
-        Ok(self.run.service.tenant(&self.run.name, false).await.map_err(text)?.status.unwrap_or_default())
-    }
-
     /// Gives all pods a new number. Returns the numbers with which the volumes have been written.
     async fn next_round(&mut self) -> Result<String, String> {
         let round = self.spec["values"]["round"].as_u64().unwrap_or_default() + 1;
@@ -163,7 +162,7 @@ impl Tenant<'_> {
     }
 
     async fn trouble(&self) -> Result<String, String> {
-        Ok(self.status().await?.trouble.map_or_else(|| "it reports no trouble".to_owned(), |trouble| trouble.why))
+        Ok(self.run.tenant_status().await?.trouble.map_or_else(|| "it reports no trouble".to_owned(), |trouble| trouble.why))
     }
 
     async fn restart(&mut self, request: &Trial) -> Result<(), String> {
@@ -189,7 +188,7 @@ impl Tenant<'_> {
 
     async fn sleep_and_wake(&self, request: &Trial) -> Result<(), String> {
         until(self.run.options.within, || async {
-            let sleep = self.status().await?.sleep.unwrap_or_default();
+            let sleep = self.run.tenant_status().await?.sleep.unwrap_or_default();
             if sleep.asleep {
                 return Ok(());
             }
@@ -209,7 +208,7 @@ impl Tenant<'_> {
         self.run.update(&self.spec).await?;
         // A cloud's first snapshot of a disk takes minutes.
         until(self.run.options.within * 5, || async {
-            let backup = self.status().await?.backup.unwrap_or_default();
+            let backup = self.run.tenant_status().await?.backup.unwrap_or_default();
             let failure = Some(backup.error).filter(|why| !why.is_empty()).map(Err);
             backup.newest.map(Ok).or(failure).ok_or_else(|| "the first backup has not ended".to_owned())
         })
@@ -222,7 +221,7 @@ impl Tenant<'_> {
         let request = v1::RestoreTenantRequest { request_id: request_id(), tenant, backup: Some(backup), ..Default::default() };
         send!(self.run.service, "restore the tenant", backup, restore_tenant, request).map_err(text)?;
         until(self.run.options.within * 3, || async {
-            let restore = self.status().await?.backup.and_then(|it| it.restore).unwrap_or_default();
+            let restore = self.run.tenant_status().await?.backup.and_then(|it| it.restore).unwrap_or_default();
             match restore.stage() {
                 v1::RestoreStage::Done => Ok(Ok(())),
                 stage if restore.error.is_empty() => Err(format!("the restore stays in {stage:?}")),
