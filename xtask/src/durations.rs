@@ -11,10 +11,13 @@ pub(crate) fn ended_test(line: &str) -> Option<&str> {
 
 /// `ends` has the tests of one process as they have ended, with the time since its start.
 pub(crate) fn of_tests(ends: &[(Duration, String)], threads: usize) -> Vec<(Duration, String)> {
-    let mut by_name = Vec::from_iter(ends);
-    by_name.sort_by_key(|(_, name)| name);
+    let mut started = Vec::from_iter(ends);
+    // With one thread, tests end in the order of their starts, also in other harnesses.
+    if threads > 1 {
+        started.sort_by_key(|(_, name)| name);
+    }
     let starts = std::iter::repeat_n(Duration::ZERO, threads).chain(ends.iter().map(|(end, _)| *end));
-    by_name.into_iter().zip(starts).map(|((end, name), start)| (end.saturating_sub(start), name.clone())).collect()
+    started.into_iter().zip(starts).map(|((end, name), start)| (end.saturating_sub(start), name.clone())).collect()
 }
 
 #[cfg(test)]
@@ -26,6 +29,7 @@ mod tests {
         let ends =
             [(1, "test b ... ok"), (4, "test c ... FAILED"), (9, "test a ... ok"), (10, "test d ... ok"), (10, "test e ... ignored")];
         let ends = ends.iter().filter_map(|(second, line)| Some((Duration::from_secs(*second), ended_test(line)?.to_owned())));
-        assert_eq!(Vec::from_iter(of_tests(&Vec::from_iter(ends), 2).iter().map(|(took, _)| took.as_secs())), [9, 1, 3, 6]);
+        let seconds = |threads| Vec::from_iter(of_tests(&Vec::from_iter(ends.clone()), threads).iter().map(|(took, _)| took.as_secs()));
+        assert_eq!([2, 1].map(seconds), [[9, 1, 3, 6], [1, 3, 5, 1]]);
     }
 }

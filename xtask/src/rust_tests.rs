@@ -112,9 +112,9 @@ pub(crate) fn run(step: &Step, suites: Vec<Suite>, at_once: usize, prepare: impl
     results.into_inner().unwrap_or_else(PoisonError::into_inner).outcome(step)
 }
 
-/// Runs one command that prints its results in the format of Rust's test harness.
+/// Runs one command that runs one test after the other, and prints its results in the format of Rust's test harness.
 pub(crate) fn run_command(step: &Step, name: &str, test: &mut Command) -> Result<Outcome> {
-    run_one(step, name, test)?.outcome(step)
+    run_one(step, name, test.env("RUST_TEST_THREADS", "1"))?.outcome(step)
 }
 
 fn run_one(step: &Step, name: &str, test: &mut Command) -> Result<Results> {
