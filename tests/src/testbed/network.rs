@@ -17,7 +17,7 @@ use anyhow::{Context, Result, anyhow};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 use super::machine::{Claim, run};
-use super::parts::bound;
+use super::parts::bound_first;
 
 /// The mark with which kube-router notes that a policy allows a packet.
 const ALLOWED: &str = "0x10000/0x10000";
@@ -69,9 +69,9 @@ impl Network {
         run("nsenter", &[&self.flag(), "sh", "-ec", script])
     }
 
-    /// A [`bound`] command that runs in this network.
+    /// A [`bound_first`] command that runs in this network.
     pub(super) fn command(&self, program: &Path) -> Command {
-        let mut command = bound(Path::new("nsenter"));
+        let mut command = bound_first(Path::new("nsenter"));
         command.args([&self.flag(), "--"]).arg(program);
         command
     }

@@ -47,9 +47,16 @@ pub(super) fn bound(program: &Path) -> Command {
     command
 }
 
-/// Like [`bound`], for a process that has the same mounts and network as `other`.
+/// Like [`bound`], for a program of a node. It gets processor time before the tests do, because it has a share of its own on a real node.
+pub(super) fn bound_first(program: &Path) -> Command {
+    let mut command = bound(Path::new("nice"));
+    command.arg("--adjustment=-10").arg(program);
+    command
+}
+
+/// Like [`bound_first`], for a process that has the same mounts and network as `other`.
 pub(super) fn bound_beside(other: &Process, program: &Path) -> Command {
-    let mut command = bound(Path::new("nsenter"));
+    let mut command = bound_first(Path::new("nsenter"));
     command.args(["--mount", "--net", "--target", &other.id().to_string(), "--"]).arg(program);
     command
 }
