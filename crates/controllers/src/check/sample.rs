@@ -117,7 +117,8 @@ impl Run {
         let mut more = json!({"values": {"properties": {"round": {"type": "integer", "default": 1}}}});
         if is_exposed {
             more["network"] = self.network();
-            more["network"]["expose"]["timeout"] = json!("75s");
+            // The gate then holds a request for as long as a step may take, within its own limits.
+            more["network"]["expose"]["timeout"] = json!(format!("{}s", self.options.within.as_secs().clamp(60, 300) + 15));
         }
         if sleeps {
             more["sleep"] = json!({"after": "1h"});
