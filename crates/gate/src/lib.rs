@@ -5,7 +5,8 @@
 //!
 //! Modules in reading order: `usage` (which requests wake a sleeper), `order` (what an agent asks of a gate in a pod), `ages` and `flight` (requests that have reached a backend),
 //! `held` (the requests that wait), `trust` and `entry` (another cluster as the backend), `link` (the same for open ports), `targets`
-//! and `upload` (requests as their clients have sent them), `upstream` (connections to a backend), `gate` (passes and holds), `drain` (before a stop), `body` and `tunnel` (answers, and how the endless ones
+//! and `upload` (requests as their clients have sent them), `upstream` (connections to a backend), `reach` (whether the network allows
+//! them), `gate` (passes and holds), `drain` (before a stop), `body` and `tunnel` (answers, and how the endless ones
 //! end), `proxy` (one request), `early` (a cheaper hold), `server`, `splice` and `ports` (connections that are not HTTP), `pod`.
 //! The gate that sleepers share: `sites` (its messages), `site` (one tenant), `shared`.
 
@@ -20,6 +21,7 @@ mod link;
 mod targets;
 mod upload;
 mod upstream;
+mod reach;
 mod gate;
 mod drain;
 mod body;

@@ -137,4 +137,7 @@ pub struct Status {
     /// With [`Call::sleep`]: whether the tenant is in use, or was since the last answer.
     #[serde(default)]
     pub is_used: bool,
+    /// With [`Order::Pass`]: whether the application has yet to accept a connection of this gate.
+    #[serde(default)]
+    pub is_cut_off: bool,
 }

@@ -19,6 +19,7 @@ use crate::gate::{Gate, Pause};
 use crate::held::Limits;
 use crate::order::{Call, Order, PortRules, Probe, Status};
 use crate::ports::{OpenPorts, pass_connections};
+use crate::reach::Reach;
 use crate::server::{ACCEPT_PAUSE, serve};
 
 /// How long a gate that ends waits for streams and for connections to open ports.
@@ -61,6 +62,7 @@ impl Pod {
         let Self { requests, routed, open_ports, limits, holds_alone_for, silent_after, other_ports, control, order_file, entries } = self;
         let (gate, entries) = (Gate::new(limits), Entry::new(entries).map_err(io::Error::other)?);
         let ((_, drained), (requests, application)) = (watch::channel(None), requests.unzip());
+        let own_addresses = application.iter().chain(open_ports.iter().map(|(_, to)| to)).cloned().collect();
         let ports = Arc::new(Mutex::new(OpenPorts::start(open_ports, limits)?));
         let (further, mut serving) = (routed.iter().map(|(_, to)| (Gate::new(limits), to.clone())).collect::<Vec<_>>(), JoinSet::new());
         let (ending, ended) = watch::channel(());
@@ -71,6 +73,8 @@ impl Pod {
             further,
             gate: gate.clone(),
             application,
+            own_addresses,
+            reach: Reach::default(),
             ports: ports.clone(),
             entries,
             order_file,
@@ -134,6 +138,9 @@ fn lock(ports: &Mutex<OpenPorts>) -> MutexGuard<'_, OpenPorts> {
 struct Orders {
     gate: Gate,
     application: Option<String>,
+    /// The application's addresses for requests and for open ports.
+    own_addresses: Vec<String>,
+    reach: Reach,
     /// The gate and the application of each further Service.
     further: Vec<(Gate, String)>,
     ports: Arc<Mutex<OpenPorts>>,
@@ -198,6 +205,10 @@ impl Orders {
             self.called_at_ms = given_at_ms;
             self.follow_patiently(order, ports, patience).await;
             self.probe(probe);
+            if self.is_cut_off() {
+                self.reach.attempt(self.own_addresses.iter());
+                self.reach.settle(ANSWER_WITHIN).await;
+            }
             // Without a drain, the channel is closed, and the wait ends at once.
             let _over_or_not = tokio::time::timeout(ANSWER_WITHIN, self.drained.wait_for(Option::is_some)).await.map(drop);
             let status = self.status();
@@ -208,6 +219,10 @@ impl Orders {
 
     fn gates(&self) -> impl Iterator<Item = &Gate> {
         std::iter::once(&self.gate).chain(self.further.iter().map(|(gate, _)| gate))
+    }
+
+    fn is_cut_off(&self) -> bool {
+        self.present == Some(Order::Pass) && !self.reach.is_proved()
     }
 
     fn status(&self) -> Status {
@@ -222,6 +237,7 @@ impl Orders {
             connections: ports.connections(),
             is_linked: ports.is_linked(),
             is_used: self.gates().filter(|gate| gate.take_use()).count() + usize::from(ports.take_use()) > 0,
+            is_cut_off: self.is_cut_off(),
         }
     }
 

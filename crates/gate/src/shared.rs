@@ -123,6 +123,7 @@ impl Sites {
                     let update: Update = serde_json::from_str(&line??.ok_or(io::ErrorKind::UnexpectedEof)?)?;
                     let is_first = number.replace(update.number).is_none();
                     self.apply(update, is_first).await;
+                    self.served.values_mut().for_each(ServedSite::try_application);
                     silent_at = Instant::now() + SILENT_AFTER;
                 }
                 _ = is_requested, if number.is_some() => {}
@@ -130,7 +131,12 @@ impl Sites {
             let names =
                 |is_wanted: fn(&ServedSite) -> bool| self.served.iter().filter(|it| is_wanted(it.1)).map(|it| it.0.clone()).collect();
             let used = names(|site| site.gates().filter(|gate| gate.take_use()).count() > 0);
-            let usage = Usage { number: number.unwrap_or_default(), used, deaf: names(ServedSite::is_deaf) };
+            let usage = Usage {
+                number: number.unwrap_or_default(),
+                used,
+                deaf: names(ServedSite::is_deaf),
+                cut_off: names(ServedSite::is_cut_off),
+            };
             timeout_at(silent_at, to_agent.write_all(format!("{}\n", serde_json::to_string(&usage)?).as_bytes())).await??;
             reported_at = Instant::now();
         }

@@ -12,6 +12,7 @@ use tracing::warn;
 use crate::gate::{Gate, Surroundings};
 use crate::held::Limits;
 use crate::ports::{HELD_BYTES, accept, pass};
+use crate::reach::Reach;
 use crate::server::serve_clients;
 use crate::sites::{Site, SitePort, Traffic};
 use crate::splice::{End, splice};
@@ -42,11 +43,15 @@ pub(crate) struct ServedSite {
     pub(crate) site: Site,
     ports: BTreeMap<u16, Listened>,
     own: watch::Sender<Vec<IpAddr>>,
+    reach: Reach,
 }
 
 impl ServedSite {
     /// Opens and closes ports, and holds or passes. A port that cannot be opened is tried again by the next call.
     pub(crate) async fn follow(&mut self, site: Site, addresses: &[IpAddr], surroundings: &Surroundings) {
+        if site.ports != self.site.ports {
+            self.reach = Reach::default();
+        }
         self.ports.retain(|number, known| site.ports.get(number) == Some(&known.port));
         self.own.send_replace(site.own.clone());
         for (number, port) in &site.ports {
@@ -96,6 +101,16 @@ impl ServedSite {
 
     pub(crate) fn gates(&self) -> impl Iterator<Item = &Gate> {
         self.ports.values().map(|it| &it.gate)
+    }
+
+    pub(crate) fn try_application(&mut self) {
+        if self.is_cut_off() {
+            self.reach.attempt(self.site.ports.values().map(|port| &port.to));
+        }
+    }
+
+    pub(crate) fn is_cut_off(&self) -> bool {
+        !self.site.sleep.is_asleep && !self.reach.is_proved()
     }
 
     pub(crate) fn is_deaf(&self) -> bool {

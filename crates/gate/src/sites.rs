@@ -56,4 +56,7 @@ pub struct Usage {
     pub used: Vec<String>,
     /// The sites with a port on which the gate cannot listen.
     pub deaf: Vec<String>,
+    /// The awake sites whose application has yet to accept a connection of this gate.
+    #[serde(default)]
+    pub cut_off: Vec<String>,
 }

@@ -18,7 +18,7 @@ spec:
   manifests: [service.yaml, sqlite.yaml]
   sleep: {after: 1h}
   network:
-    expose: {service: web, port: 80, timeout: 75s}
+    expose: {service: web, port: 80, timeout: 315s}
     egress: [{cidr: 198.51.100.0/24}]
     open:
     - {service: web, port: 9001, from: {namespaces: [monitoring]}}

@@ -10,7 +10,7 @@ spec: {accessModes: [ReadWriteOnce], storageClassName: testbed-csi, resources: {
 ---
 apiVersion: networking.k8s.io/v1
 kind: Ingress
-metadata: {name: web, namespace: legacy, annotations: {projectcontour.io/response-timeout: 75s}}
+metadata: {name: web, namespace: legacy, annotations: {projectcontour.io/response-timeout: 315s}}
 spec:
   ingressClassName: contour
   rules: [{host: legacy.example, http: {paths: [{path: /, pathType: Prefix, backend: {service: {name: web, port: {number: 80}}}}]}}]
@@ -19,6 +19,14 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata: {name: worker, namespace: legacy}
 spec: {podSelector: {matchLabels: {app: worker}}, policyTypes: [Egress], egress: [{to: [{podSelector: {matchLabels: {app: web}}}]}]}
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: {name: web, namespace: legacy}
+spec:
+  podSelector: {matchLabels: {app: web}}
+  ingress:
+  - from: [{podSelector: {matchLabels: {app: worker}}}, {namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: contour}}}]
 ---
 apiVersion: apps/v1
 kind: Deployment

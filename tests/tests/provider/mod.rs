@@ -29,8 +29,8 @@ async fn tenants_sleep_are_adopted_move_and_fail_over_behind_kube_proxy_and_enfo
 async fn check(pair: &Pair) -> Result<()> {
     let output = tokio::process::Command::from(pair.command(BLUE, "check blue --within 5m -o json")?).kill_on_drop(true).output().await?;
     let report: Value = serde_json::from_slice(&output.stdout).with_context(|| String::from_utf8_lossy(&output.stderr).into_owned())?;
-    let others = report["checks"].as_array().into_iter().flatten().filter(|it| it["result"] != "Passed").map(|it| &it["check"]);
-    ensure!(output.status.success() && others.eq(["certificate", "move"]), "{report:#}");
+    let others = Vec::from_iter(report["checks"].as_array().into_iter().flatten().filter(|it| it["result"] != "Passed"));
+    ensure!(output.status.success() && others.iter().map(|it| &it["check"]).eq(["certificate", "move"]), "{}", json!(others));
     Ok(())
 }
 
@@ -78,16 +78,12 @@ async fn adoption(pair: &Pair) -> Result<()> {
         std::fs::write(folder.join("next.yaml"), class.replace("version: 1.0.0", "version: 2.0.0").replace("OLD_SETTING", "NEW_SETTING"))?;
         pair.run("apply -f next.yaml").await?;
         pair.run("rollout legacy@2.0.0 --soak 0s").await?;
-        let uses_gate = || {
+        until("the Service leads to the gate", async || {
             let selector = pair.kubectl(RED, "get service web -n legacy -o jsonpath={.spec.selector}")?;
             selector.contains("gate").then_some(()).context(selector)
-        };
-        until("the worker reaches the Service through the gate", async || {
-            uses_gate()?;
-            ensure!(worker.reaches(service), "it is refused");
-            uses_gate()
         })
         .await?;
+        ensure!(worker.reaches(service), "the worker is refused");
         until("the web pod is replaced", async || {
             let found = pair.kubectl(RED, "get pods -n legacy -l app=web -o jsonpath={..env[*].name}{..containerStatuses[*].ready}")?;
             (found == "NEW_SETTINGtrue").then_some(()).context(found)

@@ -18,7 +18,7 @@ struct Cluster {
 
 impl Cluster {
     async fn start(to: Option<&Link>, from: Option<&Link>) -> Self {
-        let ((open, port), (application, application_port), (listener, control)) = (listen().await, listen().await, listen().await);
+        let ((open, port), (application, application_port), (listener, control)) = (listen().await, closed_port(), listen().await);
         let pod = Pod {
             requests: None,
             open_ports: vec![(open, format!("127.0.0.1:{application_port}"))],
@@ -35,17 +35,18 @@ impl Cluster {
         tokio::spawn(pod.run(async { drop(stopped.await) }));
         let open = vec![OpenPort { name: "sql:5432".to_owned(), port, clients: vec!["127.0.0.0/8".parse().unwrap()] }];
         let rules = PortRules { open, to: to.cloned(), from: Vec::from_iter(from.cloned()), own: Vec::new() };
-        Self { port, application, agent: BufReader::new(send(control, "").await), rules, stop }
+        let mut agent = BufReader::new(send(control, "").await);
+        assert!(call(&mut agent, &Order::Pass, None).await.is_cut_off);
+        let application = application.listen(16).unwrap();
+        while call(&mut agent, &Order::Pass, None).await.is_cut_off {}
+        let _of_the_gate_itself = application.accept().await.unwrap();
+        Self { port, application, agent, rules, stop }
     }
 
     async fn until(&mut self, order: &Order, is_reached: impl Fn(Status) -> bool) -> Status {
-        let call = Call { order: order.clone(), given_at_ms: 1, probe: None, ports: Some(self.rules.clone()), patience: None, sleep: None };
         let reached = async {
             loop {
-                let mut line = String::new();
-                self.agent.write_all(format!("{}\n", serde_json::to_string(&call).unwrap()).as_bytes()).await.unwrap();
-                self.agent.read_line(&mut line).await.unwrap();
-                let status = serde_json::from_str(&line).unwrap();
+                let status = call(&mut self.agent, order, Some(self.rules.clone())).await;
                 if is_reached(status) {
                     return status;
                 }
@@ -64,6 +65,13 @@ impl Cluster {
         exchange(client, &mut session).await;
         session
     }
+}
+
+async fn call(agent: &mut BufReader<TcpStream>, order: &Order, ports: Option<PortRules>) -> Status {
+    let (call, mut line) = (Call { order: order.clone(), given_at_ms: 1, probe: None, ports, patience: None, sleep: None }, String::new());
+    agent.write_all(format!("{}\n", serde_json::to_string(&call).unwrap()).as_bytes()).await.unwrap();
+    agent.read_line(&mut line).await.unwrap();
+    serde_json::from_str(&line).unwrap()
 }
 
 async fn exchange(client: &mut TcpStream, session: &mut TcpStream) {

@@ -9,7 +9,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
-use super::{LONG, NO_CONTENT, get, listen, next_request, read_to, send, start_gate, status_of, until_held};
+use super::{LONG, NO_CONTENT, closed_port, get, listen, next_request, read_to, send, start_gate, status_of, until_held};
 use crate::{Ignored, SharedPod, Site, SitePort, Sleep, Traffic, Update, Usage};
 
 const SHOP: &str = "shop";
@@ -104,9 +104,7 @@ async fn a_browser_gets_the_waiting_page_and_wakes_the_tenant() {
 async fn a_browser_gets_the_waiting_page_also_while_the_application_does_not_listen_yet() {
     let (gate, port) = start_gate(crate::Limits { time: LONG, ..Default::default() }).await;
     gate.set_sleep(Some(Sleep { is_asleep: true, has_page: true, ..Sleep::default() }));
-    // Bound, so that no other test gets the port, but not listening.
-    let application = tokio::net::TcpSocket::new_v4().unwrap();
-    application.bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
+    let (application, _) = closed_port();
     gate.pass(application.local_addr().unwrap());
     let mut browser = send(port, "GET / HTTP/1.1\r\nhost: shop.example\r\naccept: text/html\r\nuser-agent: Mozilla/5.0\r\n\r\n").await;
     assert!(read_to(&mut browser, "</html>").await.contains("refresh"));
@@ -150,7 +148,10 @@ async fn a_connection_whose_server_speaks_first_wakes_the_tenant() {
     let mut client = send(agent.port, "").await;
     assert_eq!(agent.next().await.used, [SHOP]);
     agent.set(false).await;
-    agent.application.accept().await.unwrap().0.write_all(b"220").await.unwrap();
+    // One connection is the gate's own.
+    for _ in 0..2 {
+        agent.application.accept().await.unwrap().0.write_all(b"220").await.unwrap();
+    }
     assert_eq!(read_to(&mut client, "220").await, "220");
 }
 
@@ -195,4 +196,16 @@ async fn a_request_that_arrives_before_the_rules_wakes_the_tenant() {
         gate.set_sleep(Some(Sleep { is_asleep: true, ..Sleep::default() }));
         assert_eq!([gate.take_use(), gate.take_use()], [true; 2], "{head}");
     }
+}
+
+#[tokio::test]
+async fn an_awake_site_is_cut_off_until_its_application_has_accepted_a_connection() {
+    let (mut agent, (application, to)) = (Agent::start(Traffic::Requests, LONG).await, closed_port());
+    agent.site.ports.values_mut().for_each(|port| port.to = format!("127.0.0.1:{to}"));
+    assert!(agent.set(true).await.cut_off.is_empty());
+    for _ in 0..10 {
+        assert_eq!(agent.set(false).await.cut_off, [SHOP]);
+    }
+    let _listens = application.listen(16).unwrap();
+    while !agent.set(false).await.cut_off.is_empty() {}
 }

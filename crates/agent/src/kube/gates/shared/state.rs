@@ -255,15 +255,16 @@ impl State {
 
     /// Whether all pods listen on a tenant's ports, and report its use.
     pub(crate) fn listens_for(&self, id: TenantId) -> bool {
-        let is_deaf = || {
-            self.pods
-                .iter()
-                .flatten()
-                .filter_map(|(_, pod)| pod.usage.as_ref())
-                .flat_map(|it| &it.deaf)
-                .any(|it| parse_tenant(it) == Some(id))
-        };
-        self.tenants.get(&id).is_some_and(|tenant| self.is_confirmed(tenant.routed_in)) && !is_deaf()
+        self.tenants.get(&id).is_some_and(|tenant| self.is_confirmed(tenant.routed_in)) && !self.is_reported(id, |usage| &usage.deaf)
+    }
+
+    /// Whether a pod has yet to connect to an awake tenant.
+    pub(crate) fn is_cut_off(&self, id: TenantId) -> bool {
+        self.is_reported(id, |usage| &usage.cut_off)
+    }
+
+    fn is_reported(&self, id: TenantId, list: fn(&Usage) -> &Vec<String>) -> bool {
+        self.pods.iter().flatten().filter_map(|(_, pod)| pod.usage.as_ref()).flat_map(list).any(|it| parse_tenant(it) == Some(id))
     }
 
     /// Whether all pods hold a tenant's traffic, and have seen none since.

@@ -48,6 +48,7 @@ const OTHERS_WITHIN: Duration = Duration::from_secs(10);
 const ROUTED_WITHIN: Duration = Duration::from_secs(40);
 /// A gate that has ended this often in the path of a running tenant stays out, because each end fails the requests in flight.
 const MAX_ENDS: u32 = 3;
+const CUT_OFF: &str = "it cannot connect to the tenant's ready pods: check that they listen, and the cluster's own network policies";
 
 pub(super) struct Task {
     writer: Arc<Writer>,
@@ -393,9 +394,12 @@ impl Task {
     async fn lead(&mut self, work: &TenantWork<'_>, job: GateJob<'_>, plan: &GatePlan, is_in_path: bool) -> Result<(), Failed> {
         let (tenant, runs) = (&work.desired.intent.name, work.desired.intent.should_run());
         let has_pod = work.has_gate_pod();
-        let works = has_pod && (!runs || self.gate.answer.is_some() && self.gate.ends < MAX_ENDS);
         // A sleeper has no pods to go back to.
         let (gated, waits) = (work.gated_services(), self.sharing.is_dormant && has_pod);
+        // Until the network knows the gate's pod, the gate would hold all requests, and the tenant's own pods would be refused.
+        let is_cut_off =
+            |status: Status| status.is_cut_off && gated.is_empty() && matches!(work.start(plan), Start::Partly | Start::Complete);
+        let works = has_pod && (!runs || self.gate.answer.is_some_and(|(status, _)| !is_cut_off(status)) && self.gate.ends < MAX_ENDS);
         for service in gated.iter().filter(|id| services_for(job, plan).all(|due| due != *id) || runs && !works && !waits) {
             warn!(%tenant, %service, "the gate cannot serve; requests go to the tenant's pods again");
             work.lead_to_tenant(service).await?;

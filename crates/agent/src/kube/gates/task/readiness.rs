@@ -8,7 +8,7 @@ use roadstead_wire::observation::truncate_why;
 use tokio::time::Instant;
 use tracing::warn;
 
-use super::{ERROR_LASTS, MAX_ENDS, READY_WITHIN, SETTLE, Task};
+use super::{CUT_OFF, ERROR_LASTS, MAX_ENDS, READY_WITHIN, SETTLE, Task};
 use crate::kube::actions::TenantWork;
 use crate::kube::gates::wish::{Restart, plan_of};
 use crate::kube::object::forwarder::gate_deployment;
@@ -79,6 +79,7 @@ impl Task {
             _ if lasts(&mut gate.unready, READY_WITHIN) => {
                 let why = match (missing_link, work.live(&gate_deployment()).and_then(|live| live.not_ready)) {
                     (Some(link), _) => format!("it does not reach the other cluster's gate through {}: check the relay", link.relay).into(),
+                    (None, _) if status.is_cut_off && in_path_for.is_none() => CUT_OFF.into(),
                     (None, why) => why.unwrap_or_else(|| "it does not answer".into()),
                 };
                 GateState::Failed(truncate_why(&format!("{}: {why}", gate_deployment())))

@@ -14,7 +14,7 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use super::partly_started::SPREADS_WITHIN;
-use super::{CALL_EVERY, OTHERS_WITHIN, READY_WITHIN, SETTLE, TICKS, Task};
+use super::{CALL_EVERY, CUT_OFF, OTHERS_WITHIN, READY_WITHIN, SETTLE, TICKS, Task};
 use crate::interpreter::Failed;
 use crate::kube::actions::TenantWork;
 use crate::kube::errors;
@@ -141,6 +141,11 @@ impl Task {
             }
         };
         let listens = self.shared.read(|gate| gate.listens_for(id));
+        // The network has the gate's other policies about when it has the one for this connection.
+        if !is_dormant && led.is_empty() && self.sharing.unproved.is_none() && self.shared.read(|gate| gate.is_cut_off(id)) {
+            self.sharing.prepared = Some((rendered.clone(), Instant::now()));
+            return Err(errors::retry(CUT_OFF));
+        }
         if led.len() != plan.services.len() || plan.services.iter().any(|service| !led.contains(&service.id)) || is_outdated {
             self.sharing.entered = None;
             if listens && prepared_at.elapsed() >= SPREADS_WITHIN || is_outdated {
