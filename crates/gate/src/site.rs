@@ -26,15 +26,24 @@ const OWN_HOLD: Duration = Duration::from_secs(1);
 
 /// A port listens until this value is dropped. Its open connections go on.
 struct Listened {
-    port: SitePort,
+    carries: Traffic,
+    /// The application. It may change while requests are held.
+    to: watch::Sender<String>,
     gate: Gate,
-    _open: watch::Sender<()>,
+    /// For the requests of the tenant's own pods.
+    inner: Gate,
+}
+
+impl Listened {
+    fn pass(&self) {
+        self.gate.pass(&*self.to.borrow());
+    }
 }
 
 impl Drop for Listened {
     /// No later order would reach the held requests.
     fn drop(&mut self) {
-        self.gate.pass(&self.port.to);
+        self.pass();
     }
 }
 
@@ -52,7 +61,7 @@ impl ServedSite {
         if site.ports != self.site.ports {
             self.reach = Reach::default();
         }
-        self.ports.retain(|number, known| site.ports.get(number) == Some(&known.port));
+        self.ports.retain(|number, known| site.ports.get(number).is_some_and(|port| port.carries == known.carries));
         self.own.send_replace(site.own.clone());
         for (number, port) in &site.ports {
             if !self.ports.contains_key(number) {
@@ -60,9 +69,11 @@ impl ServedSite {
                 let listener = TcpListener::bind(&sockets[..]).await.inspect_err(|error| warn!(%error, number, "a port cannot be opened"));
                 let Ok(listener) = listener else { continue };
                 let limits = Limits { bytes: PORT_BYTES, ..Limits::default() };
-                self.ports.insert(*number, self.listen(listener, port.clone(), Gate::within(limits, surroundings.clone())));
+                self.ports.insert(*number, self.listen(listener, port, Gate::within(limits, surroundings.clone())));
             }
-            let gate = &self.ports[number].gate;
+            let Listened { to, gate, inner, .. } = &self.ports[number];
+            to.send_replace(port.to.clone());
+            inner.pass(&port.to);
             gate.set_hold_time(Duration::from_secs(site.hold_s));
             gate.set_sleep(Some(site.sleep.clone()));
             if site.sleep.is_asleep { gate.hold() } else { gate.pass(&port.to) }
@@ -70,18 +81,18 @@ impl ServedSite {
         self.site = site;
     }
 
-    fn listen(&self, listener: TcpListener, port: SitePort, gate: Gate) -> Listened {
-        let ((open, mut closed), own, outer, to) = (watch::channel(()), self.own.subscribe(), gate.clone(), port.to.clone());
+    fn listen(&self, listener: TcpListener, port: &SitePort, gate: Gate) -> Listened {
+        let ((sender, to), own, outer) = (watch::channel(port.to.clone()), self.own.subscribe(), gate.clone());
+        let (mut closed, inner) = (to.clone(), Gate::new(Limits { time: OWN_HOLD, ..Limits::default() }));
         let stop = async move { while closed.changed().await.is_ok() {} };
         if port.carries == Traffic::Requests {
-            let inner = Gate::new(Limits { time: OWN_HOLD, ..Limits::default() });
-            inner.pass(to);
+            let inner = inner.clone();
             let gate_of = move |client, _: &str| Some(if own.borrow().contains(&client) { inner.clone() } else { outer.clone() });
             tokio::spawn(serve_clients(listener, gate_of, stop));
         } else {
             let is_held = port.carries == Traffic::Connections;
             let serve = move |client| {
-                let (gate, own, to) = (outer.clone(), own.clone(), to.clone());
+                let (gate, own, to) = (outer.clone(), own.clone(), to.borrow().clone());
                 async move { if is_held { serve_connection(client, &gate, own, &to).await } else { pass(client, &to).await } }
             };
             tokio::spawn(async move {
@@ -91,12 +102,12 @@ impl ServedSite {
                 }
             });
         }
-        Listened { port, gate, _open: open }
+        Listened { carries: port.carries, to: sender, gate, inner }
     }
 
     /// Lets held traffic go on as soon as the application accepts it.
     pub(crate) fn pass(&self) {
-        self.ports.values().for_each(|it| it.gate.pass(&it.port.to));
+        self.ports.values().for_each(Listened::pass);
     }
 
     pub(crate) fn gates(&self) -> impl Iterator<Item = &Gate> {

@@ -209,3 +209,15 @@ async fn an_awake_site_is_cut_off_until_its_application_has_accepted_a_connectio
     let _listens = application.listen(16).unwrap();
     while !agent.set(false).await.cut_off.is_empty() {}
 }
+
+#[tokio::test]
+async fn a_held_request_goes_to_the_port_that_the_tenant_has_when_it_wakes() {
+    let (mut agent, (application, to)) = (Agent::start(Traffic::Requests, LONG).await, listen().await);
+    let mut client = get(agent.port, "/").await;
+    assert_eq!(agent.next().await.used, [SHOP]);
+    agent.application = application;
+    agent.site.ports.values_mut().for_each(|port| port.to = format!("127.0.0.1:{to}"));
+    assert!(agent.set(true).await.deaf.is_empty());
+    agent.set(false).await;
+    agent.serve(&mut client).await;
+}
