@@ -38,13 +38,15 @@ pub struct Pod {
     pub routed: Vec<(TcpListener, String)>,
     /// The same for each open port.
     pub open_ports: Vec<(TcpListener, String)>,
+    /// The same for the other ports of the Services. Their connections are neither held nor forwarded.
+    pub other_ports: Vec<(TcpListener, String)>,
     pub limits: Limits,
     /// How long a hold outlasts the agent's connection. The application may be shutting down, and the next agent goes on with the stop.
     pub holds_alone_for: Duration,
     /// An agent that has sent nothing for this time is gone.
     pub silent_after: Duration,
-    /// The same for the other ports of the Services. Their connections are neither held nor forwarded.
-    pub other_ports: Vec<(TcpListener, String)>,
+    /// How long a gate that should end goes on forwarding. It is replaced in the path, and gets connections until the network has followed.
+    pub forwards_on_for: Duration,
     /// Accepts the agent. Callers are not checked, so it must listen on loopback.
     pub control: TcpListener,
     /// The file with a [`Call`], for the time in which no agent is connected.
@@ -59,7 +61,8 @@ impl Pod {
     /// # Errors
     /// TLS cannot be set up.
     pub async fn run(self, stop: impl Future<Output = ()>) -> io::Result<()> {
-        let Self { requests, routed, open_ports, limits, holds_alone_for, silent_after, other_ports, control, order_file, entries } = self;
+        let Self { requests, routed, open_ports, limits, holds_alone_for, silent_after, other_ports, control, order_file, entries, .. } =
+            self;
         let (gate, entries) = (Gate::new(limits), Entry::new(entries).map_err(io::Error::other)?);
         let ((_, drained), (requests, application)) = (watch::channel(None), requests.unzip());
         let own_addresses = application.iter().chain(open_ports.iter().map(|(_, to)| to)).cloned().collect();
@@ -98,6 +101,9 @@ impl Pod {
         let (for_all, mut streams) = (gate.clone(), JoinSet::new());
         let stop = async {
             stop.await;
+            if lock(&ports).forwards() {
+                tokio::time::sleep(self.forwards_on_for).await;
+            }
             drop(ending);
             let (requests, connections) = (gate.drain_flights(END_WITHIN), lock(&ports).close());
             streams.spawn(async { drop(tokio::join!(requests, tokio::time::timeout(END_WITHIN, connections))) });

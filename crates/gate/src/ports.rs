@@ -116,6 +116,10 @@ impl OpenPorts {
         async { drains.join_all().await.into_iter().sum() }
     }
 
+    pub(crate) fn forwards(&self) -> bool {
+        matches!(self.order, Some(Order::Forward { .. }))
+    }
+
     /// Takes no further connections. The future completes when the open ones have ended.
     pub(crate) fn close(&mut self) -> impl Future<Output = ()> + use<> {
         self.is_closed = true;

@@ -15,6 +15,8 @@ use crate::failure::Failure;
 
 /// The agent needs this long to take a pod of the shared gate out of the slices of a thousand tenants.
 const SERVES_ON_FOR: std::time::Duration = std::time::Duration::from_secs(30);
+/// The same for a gate that forwards. The deletion of its namespace waits for it.
+const FORWARDS_ON_FOR: std::time::Duration = std::time::Duration::from_secs(4);
 const SILENT_AFTER: std::time::Duration = std::time::Duration::from_secs(5);
 
 /// Arguments of `roadstead forward`.
@@ -95,6 +97,7 @@ impl Gate {
             // The other half is left for the answer.
             holds_alone_for: time / 2,
             silent_after: SILENT_AFTER,
+            forwards_on_for: FORWARDS_ON_FOR,
             other_ports: listen_for(&self.other_port).await?,
             control: TcpListener::bind((Ipv4Addr::LOCALHOST, GATE_CONTROL_PORT)).await?,
             order_file: Path::new(GATE_ORDER.0).join(GATE_ORDER.1),

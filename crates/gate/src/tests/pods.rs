@@ -42,6 +42,7 @@ impl Cluster {
             limits: crate::Limits::default(),
             holds_alone_for,
             silent_after: LONG,
+            forwards_on_for: Duration::ZERO,
             other_ports: Vec::new(),
             control: listener,
             order_file,

@@ -25,6 +25,7 @@ impl Cluster {
             limits: Limits { time: LONG, ..Limits::default() },
             holds_alone_for: LONG,
             silent_after: LONG,
+            forwards_on_for: LONG,
             routed: Vec::new(),
             other_ports: Vec::new(),
             control: listener,
@@ -219,6 +220,15 @@ async fn all_bytes_arrive_after_the_client_has_closed_its_side_and_a_stalled_con
         session.write_all(&received).await.and(session.shutdown().await).unwrap();
     };
     assert!(tokio::join!(upload, echo).0 == bytes);
+}
+
+#[tokio::test]
+async fn a_gate_that_forwards_takes_connections_after_its_signal() {
+    let (Cluster { port, stop, .. }, target) = moved().await;
+    drop(stop);
+    for _ in 0..3 {
+        target.serves(&mut send(port, "").await).await;
+    }
 }
 
 #[tokio::test]
