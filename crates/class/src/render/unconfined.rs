@@ -21,6 +21,11 @@ impl Renderer<'_> {
         bounds
     }
 
+    pub(super) fn ignored_denial(&self) -> Option<String> {
+        let warning = "`denyEgress` has no effect, because the tenant is adopted and not confined: run `roadstead confine`";
+        (self.tenant.deny_egress && !self.is_confined()).then(|| warning.to_owned())
+    }
+
     /// The tenant's own policies know neither its gate nor the entries of other clusters. So pods that they isolate admit both.
     /// Other pods get no policy, because any policy would isolate them.
     fn opening(&self, policy: &Manifest, objects: &[RenderedObject]) -> Option<Manifest> {

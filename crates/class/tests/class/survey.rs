@@ -77,6 +77,16 @@ fn like_namespaces_share_a_class_and_other_images_make_another_version() {
 }
 
 #[test]
+fn a_tenant_that_is_not_confined_warns_of_its_deny_egress() {
+    let survey = surveyed(&[shop("acme", "Shop")]);
+    let warns = |deny_egress| {
+        let intent = roadstead_core::model::intent::TenantIntent { deny_egress, ..survey.tenants[0].intent.clone() };
+        render(&survey.classes[0].class, &intent, &site()).unwrap().warnings.iter().any(|it| it.contains("denyEgress"))
+    };
+    assert_eq!([false, true].map(warns), [false, true]);
+}
+
+#[test]
 fn a_much_larger_namespace_does_not_raise_the_requests_of_the_others() {
     let large = changed(shop("zeta", "Shop"), "/spec", "replicas", json!(1));
     let with = |found, memory| changed(found, CONTAINER, "resources", json!({"requests": {"memory": memory}}));
