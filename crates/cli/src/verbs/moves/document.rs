@@ -6,7 +6,7 @@ use roadstead_documents::quantity::{Label, Price, duration_from_wire};
 use roadstead_documents::tenant::timestamp_from_wire;
 use serde::Serialize;
 
-use super::troubles::{abort_warning, hold_up, trouble, whole_seconds, with_waited};
+use super::troubles::{abort_warning, hold_up, roughly, trouble, whole_seconds, with_waited};
 use super::ways;
 use super::ways::VolumeDocument;
 use crate::output::listing::Row;
@@ -370,7 +370,7 @@ pub(super) fn sentence(migration: &v1::Migration) -> String {
         v1::MigrationStage::Reserve => format!("prepares to move from {source} to {target}"),
         v1::MigrationStage::PreCopy => format!("{runs} in {source} while its volumes are copied to {target}"),
         v1::MigrationStage::Quiesce => {
-            let stop = migration.predicted_stop.as_ref().map(|stop| format!(", for about {}", duration_from_wire(stop)));
+            let stop = migration.predicted_stop.as_ref().map(|stop| format!(", for about {}", roughly(stop)));
             format!("is being stopped in {source}{}", stop.unwrap_or_default())
         }
         v1::MigrationStage::FinalCopy => "is stopped while the last changes are copied and verified".to_owned(),
@@ -390,7 +390,7 @@ pub(super) fn bar_line(migration: &v1::Migration, name_width: usize) -> String {
     let bar = bars::bar(progress.bytes_done, total, BAR_WIDTH);
     let details = match migration.progress {
         Some(_) if progress.bytes_left > 0 && !migration.in_trouble => {
-            let stop = migration.predicted_stop.as_ref().map(|stop| format!(", stop about {}", duration_from_wire(stop)));
+            let stop = migration.predicted_stop.as_ref().map(|stop| format!(", stop about {}", roughly(stop)));
             let (done, total, rate) = (size(progress.bytes_done), size(total), size(progress.bytes_per_second));
             format!("{done} of {total}, {rate}/s, round {}{}", progress.round, stop.unwrap_or_default())
         }

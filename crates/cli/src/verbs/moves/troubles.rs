@@ -15,6 +15,11 @@ pub(super) fn whole_seconds(duration: &prost_types::Duration) -> Span {
     Span(duration_from_wire(duration).0 / 1000 * 1000)
 }
 
+/// A prediction, with milliseconds only if it is short.
+pub(super) fn roughly(duration: &prost_types::Duration) -> Span {
+    if duration.seconds < 10 { duration_from_wire(duration) } else { whole_seconds(duration) }
+}
+
 /// Each trouble once, with its cluster.
 fn troubles(migration: &v1::Migration) -> Vec<String> {
     use v1::MigrationStage::{Activate, Cleanup, Soak};
