@@ -32,6 +32,7 @@ const IDENTITY: [&str; 9] = [
     "AZURE_AUTHORITY_HOST",
     "AZURE_FEDERATED_TOKEN_FILE",
 ];
+const KEY_PAIR: [&str; 2] = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"];
 /// With this setting, a file of AWS's credentials names a program to run.
 const RUNS_PROGRAM: &str = "credential_process";
 
@@ -66,7 +67,11 @@ pub(crate) fn add_identity(credentials: &mut Credentials) {
 /// The end of an error's text, for keys that may be misspelt.
 pub(super) fn ignored(credentials: &Credentials) -> String {
     let names = Vec::from_iter(credentials.keys().map(String::as_str).filter(|name| !is_allowed(name))).join(", ");
-    if names.is_empty() { names } else { format!("; these keys of the credentials are ignored: {names}") }
+    match KEY_PAIR.map(|name| credentials.contains_key(name)) {
+        _ if !names.is_empty() => format!("; these keys of the credentials are ignored: {names}"),
+        [one, other] if one != other => format!("; the credentials lack the key {}", KEY_PAIR[usize::from(one)]),
+        _ => String::new(),
+    }
 }
 
 /// Returns the files that must stay open while the command runs.
@@ -103,6 +108,8 @@ mod tests {
         let script = "cat $AWS_SHARED_CREDENTIALS_FILE; echo $RESTIC_AWS_ASSUME_ROLE_ARN $RESTIC_PASSWORD_COMMAND";
         assert_eq!(command.args(["-c", script]).output().await.unwrap().stdout, b"[default]\nrole\n");
         assert!(ignored(&given("")).ends_with(": RESTIC_PASSWORD_COMMAND"));
+        let misspelt = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACESS_KEY"].map(|name| (name.to_owned(), String::new()));
+        assert!(ignored(&misspelt.into()).ends_with("lack the key AWS_SECRET_ACCESS_KEY"));
         assert!(pass(given("[default]\ncredential_process = id"), &mut command).is_err());
     }
 }

@@ -37,6 +37,15 @@ impl Turn {
         result
     }
 
+    /// Waits with the turn, because a hook may hold the tenant's writes back. Only a long wait in vain counts as one.
+    pub(crate) async fn keep_during<E>(&self, wait: impl Future<Output = Result<(), E>>) -> Result<(), E> {
+        let (began, result) = (Instant::now(), wait.await);
+        if result.is_err() && began.elapsed() >= SHORT {
+            self.0.send_modify(|it| it.1 += began.elapsed());
+        }
+        result
+    }
+
     pub(crate) fn give(&self) {
         self.0.send_modify(|it| it.0 = Phase::Works);
     }
@@ -47,5 +56,22 @@ impl Turn {
 
     pub(crate) fn waited(&self) -> Duration {
         self.0.borrow().1
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_wait_with_the_turn_counts_only_if_it_is_long_and_in_vain() {
+        for (took, result, waited) in [(SHORT, Err(()), SHORT), (SHORT, Ok(()), Duration::ZERO), (SHORT / 2, Err(()), Duration::ZERO)] {
+            let turn = Turn::default();
+            let wait = async {
+                tokio::time::sleep(took).await;
+                result
+            };
+            assert_eq!((turn.keep_during(wait).await, turn.waited(), turn.phase()), (result, waited, Phase::Works));
+        }
     }
 }

@@ -142,7 +142,7 @@ fn judge(backup: &v1::Backup, store: &str) -> Finding {
     if backup.consistency() == v1::BackupConsistency::Snapshot {
         return Finding::passed("backup", format!("store/{store} has a backup from snapshots"));
     }
-    let remedy = "give the CSI driver a default VolumeSnapshotClass, and classes with several volumes a `quiesce.backup`";
+    let remedy = "see why in the agent's log. The driver needs a default VolumeSnapshotClass, and several volumes need `quiesce.backup`";
     Finding::warning("backup", format!("store/{store} has a backup, but it is Live: the files are not those of one moment"), remedy)
 }
 

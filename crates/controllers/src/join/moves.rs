@@ -64,6 +64,7 @@ impl CopySettings {
         let other = site.other_storage.iter().map(|class| (String::new(), class.clone()));
         let storage = other.chain(site.storage.iter().cloned()).collect();
         self.is_allowed().then(|| MoveSettings {
+            more_memory: 0,
             image: image.to_owned(),
             relay,
             kubelet_folder,

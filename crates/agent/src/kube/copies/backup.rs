@@ -37,6 +37,8 @@ use crate::mover_pod::protocol::{Event, Order, SecretData};
 const RESTORE_ANNOTATION: &str = "roadstead.dev/restore";
 /// How long the pods may need to start. Clouds take minutes to attach a disk.
 const MOUNT_WITHIN: Duration = Duration::from_secs(300);
+/// restic needs up to 400 bytes of memory for each file, and ext4 allows one file for 16 KiB.
+const STORAGE_PER_MEMORY: u64 = 40;
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// Kubernetes needs a moment to enforce a raised quota, and the agent to confirm that a claim is new.
 const CLAIM_PAUSES: [Duration; 5] = [RETRY_PAUSE; 5];
@@ -59,9 +61,10 @@ impl KubeInterpreter {
     }
 
     pub(crate) fn claims_of(&self, desired: &DesiredTenant) -> Result<Box<dyn TenantData>, Failed> {
+        let more_memory = desired.intent.requests.total.storage.0 / STORAGE_PER_MEMORY;
         Ok(Box::new(Claims {
             cluster: self.clone(),
-            settings: self.move_settings()?.clone(),
+            settings: MoveSettings { more_memory, ..self.move_settings()?.clone() },
             pods: CopyPods { writer: self.writer.clone(), tenant: desired.intent.id, namespace: namespace_of(desired) },
             desired: desired.clone(),
             listed: Default::default(),
@@ -193,10 +196,12 @@ impl Claims {
 
     /// `None` if the storage can make none.
     async fn plan_snapshots(&self) -> Result<Option<Snapshots>, Failed> {
-        let Some(volumes) = stand_ins::find(&self.pods.writer.client, &self.listed.1).await?.filter(|it| !it.is_empty()) else {
-            return Ok(None);
+        let planned = match stand_ins::find(&self.pods.writer.client, &self.listed.1).await? {
+            Ok(volumes) if volumes.is_empty() => return Ok(None),
+            Ok(volumes) => Snapshots::plan(&self.pods, volumes).await?,
+            Err(why) => Err(why),
         };
-        Snapshots::plan(&self.pods, volumes).await
+        Ok(planned.inspect_err(|why| tracing::info!(tenant = %self.desired.intent.name, why, "the backup gets no snapshots")).ok())
     }
 
     async fn hold_with(&mut self, snapshots: Snapshots, turn: &Turn) -> Result<Consistency, Failed> {
@@ -210,7 +215,7 @@ impl Claims {
             (true, false) => Consistency::Hook,
             (false, false) => Consistency::Live,
         };
-        snapshots.cut().await?;
+        turn.keep_during(snapshots.cut()).await?;
         Hook::end_all(&mut self.hooks).await?;
         let stand_ins = turn.give_back_during(snapshots.stand_ins()).await?;
         self.mount(&self.listed.0.clone(), &stand_ins, true).await.map(|()| consistency)
@@ -270,7 +275,7 @@ impl TenantData for Claims {
     async fn use_scratch(&mut self, volumes: Vec<String>) -> Result<bool, Failed> {
         self.list(true).await?;
         let found = stand_ins::find(&self.pods.writer.client, &self.listed.1).await?;
-        let Some(empty) = found.filter(|found| volumes.iter().all(|name| found.contains_key(name))) else { return Ok(false) };
+        let Some(empty) = found.ok().filter(|found| volumes.iter().all(|name| found.contains_key(name))) else { return Ok(false) };
         self.listed.0.retain(|volume| volumes.contains(&volume.name));
         self.mount(&self.listed.0.clone(), &empty, true).await.map(|()| true)
     }

@@ -201,7 +201,7 @@ pub(super) fn secrets_mover(settings: &MoveSettings, tenant: TenantId) -> Value 
                 "image": settings.image,
                 "command": COMMAND,
                 "args": ["serve"],
-                "resources": {"requests": {"cpu": "0", "memory": "0"}, "limits": {"memory": CACHE_BYTES.to_string()}},
+                "resources": {"requests": {"cpu": "0", "memory": "0"}, "limits": {"memory": (CACHE_BYTES + settings.more_memory).to_string()}},
                 "securityContext": {
                     "runAsUser": 0,
                     "readOnlyRootFilesystem": true,
@@ -250,7 +250,8 @@ pub(super) fn node_mover(settings: &MoveSettings, tenant: TenantId, mounts: &Mou
     pod["metadata"]["name"] = format!("roadstead-mover-{tenant}-{}", suffix(&json!(volumes))).into();
     pod["metadata"]["annotations"][HOLDER_ANNOTATION] = folders.iter().map(|(uid, _)| uid.as_str()).collect::<Vec<_>>().join(",").into();
     pod["spec"]["volumes"] = volumes.into();
-    let (container, memory) = (&mut pod["spec"]["containers"][0], CACHE_BYTES + MEMORY_BYTES * mounts.volumes.len() as u64);
+    let memory = CACHE_BYTES + MEMORY_BYTES * mounts.volumes.len() as u64 + settings.more_memory;
+    let container = &mut pod["spec"]["containers"][0];
     container["volumeMounts"] = mounted.into();
     container["resources"] = json!({"requests": {"cpu": "100m", "memory": "64Mi"}, "limits": {"memory": memory.to_string()}});
     pin(&mut pod, node);

@@ -64,6 +64,8 @@ pub struct MoveSettings {
     pub storage: BTreeMap<String, String>,
     /// The CSI drivers whose disks the agent may reattach instead of copying them.
     pub shared_drivers: Vec<String>,
+    /// Bytes that a mover may use beyond its usual limit.
+    pub more_memory: u64,
 }
 
 /// The tenants whose volumes are being copied, with their migrations.

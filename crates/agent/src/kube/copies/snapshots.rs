@@ -104,10 +104,13 @@ impl Kind {
 /// Deletes the snapshots of a tenant's backups, apart from the newest usable ones: with them, a cloud uploads only the changes next time.
 /// A group takes its members along.
 pub(super) async fn remove_all_but_newest(pods: &CopyPods) -> Result<(), Failed> {
-    for Kind { resource, api } in served(&pods.writer.client, &pods.namespace).await?.into_iter().flatten() {
-        for name in outdated(&list(&api, LABEL).await?) {
-            call_opt(&format!("{}/{name}", resource.kind), api.delete(&name, &DeleteParams::default())).await?;
-        }
+    let (kinds, mut all) = (served(&pods.writer.client, &pods.namespace).await?, Vec::new());
+    for kind in kinds.iter().flatten() {
+        all.extend(list(&kind.api, LABEL).await?.into_iter().map(|snapshot| (kind, snapshot)));
+    }
+    let outdated = outdated(&Vec::from_iter(all.iter().map(|(_, snapshot)| snapshot.clone())));
+    for (kind, name) in all.iter().map(|(kind, snapshot)| (kind, snapshot.name_any())).filter(|(_, name)| outdated.contains(name)) {
+        call_opt(&format!("{}/{name}", kind.resource.kind), kind.api.delete(&name, &DeleteParams::default())).await?;
     }
     Ok(())
 }
@@ -151,9 +154,11 @@ pub(super) struct Snapshots {
 }
 
 impl Snapshots {
-    /// `None` if the storage can make no snapshots of these volumes.
-    pub(super) async fn plan(pods: &CopyPods, volumes: StandIns) -> Result<Option<Self>, Failed> {
-        let [Some(single), group] = served(&pods.writer.client, &pods.namespace).await? else { return Ok(None) };
+    /// The inner error says why the storage can make no snapshots of these volumes.
+    pub(super) async fn plan(pods: &CopyPods, volumes: StandIns) -> Result<Result<Self, &'static str>, Failed> {
+        let [Some(single), group] = served(&pods.writer.client, &pods.namespace).await? else {
+            return Ok(Err("the cluster has no snapshot controller"));
+        };
         let name = format!("roadstead-backup-{:08x}", rand::random::<u32>());
         if let Some(group) = group.filter(|_| volumes.len() > 1)
             && let Some(classes) = group.classes(&volumes).await?.filter(|all| all.iter().all(|class| *class == all[0]))
@@ -163,9 +168,10 @@ impl Snapshots {
             for claim in volumes.keys() {
                 call(&format!("PersistentVolumeClaim/{claim}"), claims.patch(claim, &patch_as(MOVE_MANAGER), &label)).await?;
             }
-            return Ok(Some(Self { name, volumes, classes, single, group: Some(group) }));
+            return Ok(Ok(Self { name, volumes, classes, single, group: Some(group) }));
         }
-        Ok(single.classes(&volumes).await?.map(|classes| Self { name, volumes, classes, single, group: None }))
+        let classes = single.classes(&volumes).await?.ok_or("a driver has no default VolumeSnapshotClass with `deletionPolicy: Delete`");
+        Ok(classes.map(|classes| Self { name, volumes, classes, single, group: None }))
     }
 
     /// Separate snapshots of a database's data and log do not fit together.

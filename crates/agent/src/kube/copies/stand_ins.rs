@@ -23,8 +23,8 @@ pub(super) struct StandIn {
 /// By the names of the originals.
 pub(super) type StandIns = BTreeMap<String, StandIn>;
 
-/// A stand-in for each bound claim; `None` if one of them can have none.
-pub(super) async fn find(client: &Client, claims: &[PersistentVolumeClaim]) -> Result<Option<StandIns>, Failed> {
+/// A stand-in for each bound claim, or why one of them can have none.
+pub(super) async fn find(client: &Client, claims: &[PersistentVolumeClaim]) -> Result<Result<StandIns, &'static str>, Failed> {
     let classes = call("the StorageClasses", Api::<StorageClass>::all(client.clone()).list(&ListParams::default())).await?.items;
     let mut found = Vec::new();
     for claim in claims {
@@ -36,17 +36,20 @@ pub(super) async fn find(client: &Client, claims: &[PersistentVolumeClaim]) -> R
 }
 
 /// A class that retains its volumes would leave a disk behind after each backup, and one with other parameters might not encrypt.
-fn stand_in(volume: PersistentVolume, classes: &[StorageClass]) -> Option<StandIn> {
-    let spec = volume.spec?;
-    let (driver, own) = (spec.csi?.driver, classes.iter().find(|class| class.metadata.name == spec.storage_class_name)?);
+fn stand_in(volume: PersistentVolume, classes: &[StorageClass]) -> Result<StandIn, &'static str> {
+    let spec = volume.spec.unwrap_or_default();
+    let driver = spec.csi.ok_or("a volume has no CSI driver, as with an in-tree StorageClass such as gp2")?.driver;
+    let own =
+        classes.iter().find(|class| class.metadata.name == spec.storage_class_name).ok_or("a volume's StorageClass does not exist")?;
     let fits =
         |it: &&StorageClass| it.provisioner == driver && it.parameters == own.parameters && it.reclaim_policy.as_deref() == Some("Delete");
-    let class = [own].into_iter().chain(classes).find(fits)?;
+    let class =
+        [own].into_iter().chain(classes).find(fits).ok_or("no StorageClass has a volume's parameters and `reclaimPolicy: Delete`")?;
     // Any other class chooses the zone itself, and the holder must follow.
     let follows_pod = class.volume_binding_mode.as_deref() == Some("WaitForFirstConsumer");
     let terms = spec.node_affinity.and_then(|it| it.required).filter(|_| follows_pod).unwrap_or_default().node_selector_terms;
     let spec = json!({"accessModes": spec.access_modes, "storageClassName": class.name_any(), "resources": {"requests": spec.capacity}});
-    Some(StandIn { driver, spec, node_terms: terms.iter().map(|term| json!(term)).collect() })
+    Ok(StandIn { driver, spec, node_terms: terms.iter().map(|term| json!(term)).collect() })
 }
 
 #[cfg(test)]
@@ -62,7 +65,7 @@ mod tests {
         let classes = [("own", "Retain", "a"), ("other", "Delete", "b"), ("twin", "Delete", "a")].map(class);
         let volume = json!({"spec": {"storageClassName": "own", "csi": {"driver": "disks", "volumeHandle": "1"}}});
         let chosen =
-            |classes| stand_in(serde_json::from_value(volume.clone()).unwrap(), classes).map(|it| it.spec["storageClassName"].clone());
+            |classes| stand_in(serde_json::from_value(volume.clone()).unwrap(), classes).ok().map(|it| it.spec["storageClassName"].clone());
         assert_eq!([chosen(&classes[..2]), chosen(&classes)], [None, Some(json!("twin"))]);
     }
 
