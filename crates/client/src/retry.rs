@@ -4,6 +4,7 @@
 
 use std::future::Future;
 use std::path::PathBuf;
+use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -39,6 +40,8 @@ macro_rules! send {
             .await
     }};
 }
+
+type Attempt<'a> = Pin<Box<dyn Future<Output = Result<(), Status>> + Send + 'a>>;
 
 /// Why a call takes long.
 #[derive(Debug)]
@@ -144,9 +147,25 @@ impl Client {
     /// The service refuses the call, or no attempt succeeds in time.
     pub async fn call<T, F, A>(&self, what: &str, call: F) -> Result<T, Error>
     where
-        F: Fn(Services) -> A,
-        A: Future<Output = Result<Response<T>, Status>>,
+        T: Send,
+        F: Fn(Services) -> A + Sync,
+        A: Future<Output = Result<Response<T>, Status>> + Send,
     {
+        let answer = &Mutex::new(None);
+        let attempt = |services| -> Attempt<'_> {
+            let response = call(services);
+            Box::pin(async move {
+                let response = response.await?;
+                *answer.lock().unwrap_or_else(PoisonError::into_inner) = Some(response.into_inner());
+                Ok(())
+            })
+        };
+        self.repeat(what, &attempt).await?;
+        Ok(answer.lock().unwrap_or_else(PoisonError::into_inner).take().expect("a successful attempt stores its answer"))
+    }
+
+    /// Not generic, because each of the hundreds of calls would have a copy.
+    async fn repeat<'a>(&self, what: &str, call: &(dyn Fn(Services) -> Attempt<'a> + Sync)) -> Result<(), Error> {
         let attempts = Mutex::default();
         let until = Instant::now() + self.inner.timeout;
         let notice = async {
@@ -166,9 +185,9 @@ impl Client {
             never = notice => never,
         };
         let status = match answer {
-            Ok(answer) => {
+            Ok(()) => {
                 self.inner.has_succeeded.store(true, Ordering::Relaxed);
-                return Ok(answer);
+                return Ok(());
             }
             Err(status) => status,
         };
@@ -185,11 +204,7 @@ impl Client {
         Err(self.error_after(what, status, listed))
     }
 
-    async fn retry<T, F, A>(&self, call: F, attempts: &Mutex<Attempts>) -> Result<T, Status>
-    where
-        F: Fn(Services) -> A,
-        A: Future<Output = Result<Response<T>, Status>>,
-    {
+    async fn retry<'a>(&self, call: &(dyn Fn(Services) -> Attempt<'a> + Sync), attempts: &Mutex<Attempts>) -> Result<(), Status> {
         let begun = Instant::now();
         let (mut pause, mut patience, mut exceeded) = (MIN_PAUSE, ATTEMPT_TIMEOUT, 0);
         loop {
@@ -199,7 +214,7 @@ impl Client {
             locked(attempts).asking(server);
             let attempt = tokio::time::timeout(limit, call(self.services_at(current))).await;
             let status = match attempt {
-                Ok(Ok(response)) => return Ok(response.into_inner()),
+                Ok(Ok(())) => return Ok(()),
                 Ok(Err(status)) => {
                     let (reason, answered) = reason_of(&status);
                     locked(attempts).failed(server, reason, answered);
