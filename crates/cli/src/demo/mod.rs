@@ -49,7 +49,9 @@ const KILL_AT_PERCENT: usize = 40;
 /// Pause before a killed replica is started again.
 const RESTART_AFTER: Duration = Duration::from_secs(1);
 /// Pause between two checks of the progress.
-const POLL: Duration = Duration::from_millis(2);
+const POLL: Duration = Duration::from_millis(40);
+/// The same before the leader is killed.
+const KILL_POLL: Duration = Duration::from_millis(2);
 /// The demo fails if it waits this long for a leader, for the replicas to agree, or for the next change of a tenant.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// If no tenant changes for this time, the demo assumes that the pending tenants will not be placed. Longer than several batches of the
@@ -126,6 +128,7 @@ impl Demo {
         let mut checks = run_checks(&evidence);
         checks.push(leader_was_killed(&killed, &placed, gap));
         checks.push(stage.replicas_agree().await);
+        drop((watch, fleet, stage));
         checks.extend(moving::tour(folder).await?);
         checks.extend(sleeping::tour(folder).await?);
         checks.extend(spilling::tour(folder).await?);
@@ -190,7 +193,7 @@ impl DemoService {
 
     async fn kill_the_leader(&mut self, progress: &Progress, at: usize) -> Result<KilledReplica, Failure> {
         while progress.done() < at {
-            tokio::time::sleep(POLL).await;
+            tokio::time::sleep(KILL_POLL).await;
         }
         let leader = self.leader().await?;
         let process = &mut self.processes[leader];
