@@ -21,6 +21,7 @@ use super::wish::plan_of;
 use crate::interpreter::Failed;
 use crate::kube::actions::TenantWork;
 use crate::kube::errors;
+use crate::kube::object::LiveObject;
 use crate::kube::object::forwarder::{gate_deployment, shared_gate_policy};
 use crate::kube::object::managed_fields::MANAGER;
 use crate::kube::object::pods::SlimPod;
@@ -59,14 +60,16 @@ fn has_ending_member(ns: &NamespaceState) -> bool {
 }
 
 /// How far the start of a tenant has got.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Start {
     /// The agent keeps a workload stopped, or has yet to undo a step of the stop.
     NotBegun,
     /// No pod behind the gate's first Service is ready.
     Begun,
-    /// Such a pod is ready, but another workload is not. It may be the database.
+    /// Such a pod is ready, but a workload that is not behind this Service is not. It may be the database.
     Partly,
+    /// Only the workloads behind this Service are not ready, or do not say so yet.
+    Nearly,
     Complete,
 }
 
@@ -318,7 +321,9 @@ impl TenantWork<'_> {
                 Start::Complete
             } else if workloads.iter().any(|(manifest, live)| selects(&service.body, &manifest.body) && is_serving(ns, &manifest.id, live))
             {
-                Start::Partly
+                let is_done =
+                    |(manifest, live): &(&Manifest, &LiveObject)| live.not_ready.is_none() || selects(&service.body, &manifest.body);
+                if all_exist && !is_ending && workloads.iter().all(is_done) { Start::Nearly } else { Start::Partly }
             } else if all_exist {
                 Start::Begun
             } else {

@@ -21,7 +21,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
-use self::partly_started::{LastPartly, PartlyStarted};
+use self::partly_started::PartlyStarted;
 use super::control::Control;
 use super::objects::Start;
 use super::shared::SharedGate;
@@ -59,7 +59,6 @@ pub(super) struct Task {
     progress: watch::Sender<Progress>,
     gate: Known,
     sharing: Sharing,
-    last_partly: LastPartly,
 }
 
 /// What the task knows of the present gate.
@@ -92,7 +91,7 @@ struct Known {
     outlasting: usize,
     /// Whether the gate's pod has ended while it should hold requests.
     has_left_hold: bool,
-    partly_started: Option<PartlyStarted>,
+    partly_started: PartlyStarted,
     /// The UID and the restarts of the pod that was last connected, and how often that has changed.
     pod: Option<(Box<str>, u32)>,
     ends: u32,
@@ -103,7 +102,7 @@ struct Known {
 struct Sharing {
     /// Whether the tenant sleeps, or has not started since.
     is_dormant: bool,
-    partly_started: Option<Instant>,
+    partly_started: PartlyStarted,
     /// The rendering for which the policies and origins exist, and since when.
     prepared: Option<(Arc<Rendered>, Instant)>,
     /// Since when the slices have waited for a request through the entry, and when they were last withdrawn for lack of one.
@@ -126,17 +125,7 @@ impl Task {
         wish: watch::Sender<Wish>,
         progress: watch::Sender<Progress>,
     ) -> Self {
-        Self {
-            writer,
-            shared,
-            facts,
-            key,
-            wish,
-            progress,
-            gate: Known::default(),
-            sharing: Sharing::default(),
-            last_partly: LastPartly::default(),
-        }
+        Self { writer, shared, facts, key, wish, progress, gate: Known::default(), sharing: Sharing::default() }
     }
 
     /// Runs until it is aborted.
@@ -243,19 +232,12 @@ impl Task {
 
     fn has_started(&mut self, work: &TenantWork<'_>, plan: &GatePlan) -> bool {
         let start = if self.wish.borrow().is_stopping() { Start::NotBegun } else { work.start(plan) };
-        let start = self.last_partly.seen_by_pods(start, Instant::now());
-        let passes = self.gate.call.as_ref().is_some_and(|call| call.order == Order::Pass);
-        self.gate.partly_started.take_if(|_| start != Start::Partly || passes);
-        let patience = if plan.holds_further_services() { ROUTED_WITHIN } else { OTHERS_WITHIN };
-        match start {
-            Start::NotBegun => false,
-            Start::Begun => passes,
-            Start::Partly => {
-                let now = Instant::now();
-                passes || self.gate.partly_started.get_or_insert(PartlyStarted::at(now)).is_over(work.awaits_pod_end(), patience, now)
-            }
-            Start::Complete => true,
+        if self.gate.call.as_ref().is_some_and(|call| call.order == Order::Pass) {
+            self.gate.partly_started = PartlyStarted::default();
+            return start != Start::NotBegun;
         }
+        let patience = if plan.holds_further_services() { ROUTED_WITHIN } else { OTHERS_WITHIN };
+        self.gate.partly_started.is_over(start, work.awaits_pod_end(), patience, Instant::now())
     }
 
     /// Ends a restart whose requests are released, or were never held.
@@ -397,8 +379,7 @@ impl Task {
         // A sleeper has no pods to go back to.
         let (gated, waits) = (work.gated_services(), self.sharing.is_dormant && has_pod);
         // Until the network knows the gate's pod, the gate would hold all requests, and the tenant's own pods would be refused.
-        let is_cut_off =
-            |status: Status| status.is_cut_off && gated.is_empty() && matches!(work.start(plan), Start::Partly | Start::Complete);
+        let is_cut_off = |status: Status| status.is_cut_off && gated.is_empty() && work.start(plan) > Start::Begun;
         let works = has_pod && (!runs || self.gate.answer.is_some_and(|(status, _)| !is_cut_off(status)) && self.gate.ends < MAX_ENDS);
         for service in gated.iter().filter(|id| services_for(job, plan).all(|due| due != *id) || runs && !works && !waits) {
             warn!(%tenant, %service, "the gate cannot serve; requests go to the tenant's pods again");

@@ -12,36 +12,26 @@ pub(super) const SPREADS_WITHIN: Duration = Duration::from_secs(2);
 /// successor must attach the disk.
 const REPLACED_WITHIN: Duration = Duration::from_secs(55);
 
+#[derive(Default)]
 pub(super) struct PartlyStarted {
-    since: Instant,
+    /// Since when a pod behind the exposed Service has been ready.
+    since: Option<Instant>,
+    /// When another workload was last seen not ready after that.
+    others_at: Option<Instant>,
     replaces_pod: bool,
 }
 
 impl PartlyStarted {
-    pub(super) fn at(now: Instant) -> Self {
-        Self { since: now, replaces_pod: false }
-    }
-
-    pub(super) fn is_over(&mut self, has_ending_pod: bool, patience: Duration, now: Instant) -> bool {
-        self.replaces_pod |= has_ending_pod;
-        now - self.since >= if self.replaces_pod { REPLACED_WITHIN } else { patience }
-    }
-}
-
-/// When a tenant was last seen partly started.
-#[derive(Default)]
-pub(super) struct LastPartly(Option<Instant>);
-
-impl LastPartly {
-    /// The start as the tenant's pods see it: the Service of the last workload refuses them until kube-proxy has followed its readiness.
-    pub(super) fn seen_by_pods(&mut self, start: Start, now: Instant) -> Start {
-        match start {
-            Start::NotBegun | Start::Begun => self.0 = None,
-            Start::Partly => self.0 = Some(now),
-            Start::Complete if self.0.is_some_and(|at| now - at < SPREADS_WITHIN) => return Start::Partly,
-            Start::Complete => {}
+    /// Whether requests may be released. The gate notices by itself when kube-proxy has followed the exposed Service, but not when it has
+    /// followed the Service of a later workload.
+    pub(super) fn is_over(&mut self, start: Start, has_ending_pod: bool, patience: Duration, now: Instant) -> bool {
+        self.others_at = if start == Start::Partly { Some(now) } else { self.others_at.filter(|at| now - *at < SPREADS_WITHIN) };
+        if start < Start::Partly || start == Start::Complete && self.others_at.is_none() {
+            *self = Self::default();
+            return start == Start::Complete;
         }
-        start
+        self.replaces_pod |= has_ending_pod;
+        now - *self.since.get_or_insert(now) >= if self.replaces_pod { REPLACED_WITHIN } else { patience }
     }
 }
 
@@ -49,23 +39,21 @@ impl LastPartly {
 mod tests {
     use super::*;
 
+    /// `at` gives the start in each second, and whether a pod is ending.
+    fn released_after(at: impl Fn(u64) -> (Start, bool)) -> Option<u64> {
+        let (began, mut wait) = (Instant::now(), PartlyStarted::default());
+        (0..).find(|second| wait.is_over(at(*second).0, at(*second).1, Duration::from_secs(10), began + Duration::from_secs(*second)))
+    }
+
     #[test]
     fn requests_wait_for_kube_proxy_only_if_another_workload_is_the_last_one() {
-        let complete_after = |before: Start| {
-            let (began, mut last) = (Instant::now(), LastPartly::default());
-            last.seen_by_pods(before, began);
-            (0..).find(|second| last.seen_by_pods(Start::Complete, began + Duration::from_secs(*second)) == Start::Complete)
-        };
-        assert_eq!([Start::Begun, Start::Partly].map(complete_after), [Some(0), Some(2)]);
+        let complete_after = |before| released_after(|second| (if second == 0 { before } else { Start::Complete }, false));
+        assert_eq!([Start::Begun, Start::Nearly, Start::Partly].map(complete_after), [1, 1, 2].map(Some));
     }
 
     #[test]
     fn requests_wait_longer_for_the_successor_of_a_pod_but_not_for_ever() {
-        let released_after = |ends_after: u64| {
-            let (began, patience) = (Instant::now(), Duration::from_secs(10));
-            let mut wait = PartlyStarted::at(began);
-            (0..).find(|second| wait.is_over(*second < ends_after, patience, began + Duration::from_secs(*second)))
-        };
-        assert_eq!([0, 1, 1000].map(released_after), [10, 55, 55].map(Some));
+        let with_end = |ends_after| released_after(|second| (Start::Partly, second < ends_after));
+        assert_eq!([0, 1, 1000].map(with_end), [10, 55, 55].map(Some));
     }
 }

@@ -34,12 +34,11 @@ impl Task {
         let (intent, sharing) = (&work.desired.intent, &mut self.sharing);
         // A new agent may wake a tenant before this task has seen it sleep.
         let may_be_starting = sharing.is_dormant && intent.role == Role::Run || intent.wakes();
-        let start =
-            plan_of(work.desired).filter(|_| may_be_starting).map(|plan| self.last_partly.seen_by_pods(work.start(plan), Instant::now()));
-        let start = start.map(|start| if wish.is_stopping() { Start::NotBegun } else { start });
-        sharing.partly_started = (start == Some(Start::Partly)).then(|| sharing.partly_started.unwrap_or_else(Instant::now));
-        let is_starting =
-            start.is_some_and(|it| it != Start::Complete) && sharing.partly_started.is_none_or(|at| at.elapsed() < OTHERS_WITHIN);
+        let start = plan_of(work.desired)
+            .filter(|_| may_be_starting)
+            .map(|plan| if wish.is_stopping() { Start::NotBegun } else { work.start(plan) });
+        let has_started = sharing.partly_started.is_over(start.unwrap_or(Start::NotBegun), false, OTHERS_WITHIN, Instant::now());
+        let is_starting = start.is_some() && !has_started;
         sharing.is_dormant = intent.sleeps() || is_starting;
         if self.shared.read(|gate| gate.knows(intent.id)) {
             let sleep = Sleep { is_asleep: sharing.is_dormant, ..work.desired.sleep_at_gate().unwrap_or_default() };
