@@ -65,7 +65,7 @@ impl Pod {
             self;
         let (gate, entries) = (Gate::new(limits), Entry::new(entries).map_err(io::Error::other)?);
         let ((_, drained), (requests, application)) = (watch::channel(None), requests.unzip());
-        let own_addresses = application.iter().chain(open_ports.iter().map(|(_, to)| to)).cloned().collect();
+        let open_addresses = open_ports.iter().map(|(_, to)| to.clone()).collect();
         let ports = Arc::new(Mutex::new(OpenPorts::start(open_ports, limits)?));
         let (further, mut serving) = (routed.iter().map(|(_, to)| (Gate::new(limits), to.clone())).collect::<Vec<_>>(), JoinSet::new());
         let (ending, ended) = watch::channel(());
@@ -76,7 +76,7 @@ impl Pod {
             further,
             gate: gate.clone(),
             application,
-            own_addresses,
+            open_addresses,
             reach: Reach::default(),
             ports: ports.clone(),
             entries,
@@ -144,8 +144,8 @@ fn lock(ports: &Mutex<OpenPorts>) -> MutexGuard<'_, OpenPorts> {
 struct Orders {
     gate: Gate,
     application: Option<String>,
-    /// The application's addresses for requests and for open ports.
-    own_addresses: Vec<String>,
+    /// The application's addresses for open ports.
+    open_addresses: Vec<String>,
     reach: Reach,
     /// The gate and the application of each further Service.
     further: Vec<(Gate, String)>,
@@ -212,7 +212,7 @@ impl Orders {
             self.follow_patiently(order, ports, patience).await;
             self.probe(probe);
             if self.is_cut_off() {
-                self.reach.attempt(self.own_addresses.iter());
+                self.reach.attempt(self.application.iter(), self.open_addresses.iter());
                 self.reach.settle(ANSWER_WITHIN).await;
             }
             // Without a drain, the channel is closed, and the wait ends at once.

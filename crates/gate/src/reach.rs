@@ -14,13 +14,15 @@ pub(crate) struct Reach {
 }
 
 impl Reach {
-    /// Connects to each of these addresses, unless one has accepted before, or an earlier attempt goes on.
-    pub(crate) fn attempt<'a>(&mut self, addresses: impl Iterator<Item = &'a String>) {
+    /// Connects to the application's addresses, unless one has accepted before, or an earlier attempt goes on. Open ports count only
+    /// without an address for requests, because they often admit all clients, and then prove no policy.
+    pub(crate) fn attempt<'a>(&mut self, requests: impl Iterator<Item = &'a String>, open_ports: impl Iterator<Item = &'a String>) {
         while let Some(ended) = self.attempts.try_join_next() {
             self.is_proved |= ended.unwrap_or_default();
         }
         if !self.is_proved && self.attempts.is_empty() {
-            for upstream in addresses.map(|address| Upstream::new(Backend::Application(address.clone()))) {
+            let addresses = Some(Vec::from_iter(requests)).filter(|all| !all.is_empty()).unwrap_or_else(|| open_ports.collect());
+            for upstream in addresses.into_iter().map(|address| Upstream::new(Backend::Application(address.clone()))) {
                 self.attempts.spawn(async move { upstream.answers().await });
             }
             self.is_proved = self.attempts.is_empty();

@@ -116,7 +116,8 @@ impl ServedSite {
 
     pub(crate) fn try_application(&mut self) {
         if self.is_cut_off() {
-            self.reach.attempt(self.site.ports.values().map(|port| &port.to));
+            let of = |traffic| self.site.ports.values().filter(move |port| port.carries == traffic).map(|port| &port.to);
+            self.reach.attempt(of(Traffic::Requests), of(Traffic::Connections));
         }
     }
 

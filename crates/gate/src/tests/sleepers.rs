@@ -202,6 +202,8 @@ async fn a_request_that_arrives_before_the_rules_wakes_the_tenant() {
 async fn an_awake_site_is_cut_off_until_its_application_has_accepted_a_connection() {
     let (mut agent, (application, to)) = (Agent::start(Traffic::Requests, LONG).await, closed_port());
     agent.site.ports.values_mut().for_each(|port| port.to = format!("127.0.0.1:{to}"));
+    let (_open_to_all, open) = listen().await;
+    agent.site.ports.insert(0, SitePort { to: format!("127.0.0.1:{open}"), carries: Traffic::Connections });
     assert!(agent.set(true).await.cut_off.is_empty());
     for _ in 0..10 {
         assert_eq!(agent.set(false).await.cut_off, [SHOP]);
