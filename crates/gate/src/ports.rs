@@ -69,7 +69,11 @@ impl OpenPorts {
 
     pub(crate) fn follow(&mut self, order: &Order, rules: Option<PortRules>) {
         let mut has_new_sender = false;
-        if let Some(rules) = rules.filter(|_| !self.is_closed) {
+        if let Some(mut rules) = rules.filter(|_| !self.is_closed) {
+            // The rules for a successor with other ports arrive while this pod still gets connections.
+            for open in rules.open.iter_mut().filter(|open| !self.shared.gates.contains_key(&open.port)) {
+                open.port = self.shared.rules.borrow().open.iter().find(|own| own.name == open.name).map_or(open.port, |own| own.port);
+            }
             has_new_sender = self.shared.rules.borrow().to != rules.to;
             if has_new_sender {
                 self.send_to(rules.to.clone());

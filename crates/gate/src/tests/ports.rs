@@ -232,6 +232,16 @@ async fn a_gate_that_forwards_takes_connections_after_its_signal() {
 }
 
 #[tokio::test]
+async fn gates_keep_their_own_ports_when_they_get_the_rules_of_their_successors() {
+    let (mut source, mut target) = moved().await;
+    for (cluster, order) in [(&mut source, FORWARD), (&mut target, Order::Pass)] {
+        cluster.rules.open[0].port = 1;
+        cluster.order(&order).await;
+    }
+    target.serves(&mut send(source.port, "").await).await;
+}
+
+#[tokio::test]
 async fn connections_wait_for_the_successor_of_the_targets_gate() {
     let (mut source, target) = moved().await;
     let link = target.rules.from[0].clone();
