@@ -1,7 +1,5 @@
 //! Requests wait while their application is stopped, and arrive once.
 
-use tokio::net::TcpSocket;
-
 use super::*;
 
 /// Sends a request as the second one of its connection.
@@ -91,8 +89,7 @@ async fn a_download_outlasts_a_drain_and_fails_if_its_application_breaks_it_off(
 
 #[tokio::test]
 async fn requests_wait_for_an_application_that_does_not_listen_yet() {
-    let ((gate, port), socket) = (start_gate(Limits::default()).await, TcpSocket::new_v4().unwrap());
-    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let ((gate, port), (socket, _)) = (start_gate(Limits::default()).await, closed_port());
     gate.pass(socket.local_addr().unwrap());
     let mut client = send(port, "POST / HTTP/1.1\r\nhost: shop.example\r\ncontent-length: 4\r\n\r\nbody").await;
     until_held(&gate, 1).await;
@@ -151,9 +148,7 @@ async fn a_request_beyond_the_number_or_the_memory_is_refused_and_the_others_sta
 
 #[tokio::test]
 async fn a_hold_ends_although_the_application_never_listens() {
-    let ((gate, port), socket) = (start_gate(Limits { time: Duration::from_millis(50), ..Limits::default() }).await, TcpSocket::new_v4());
-    let socket = socket.unwrap();
-    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let ((gate, port), (socket, _)) = (start_gate(Limits { time: Duration::from_millis(50), ..Limits::default() }).await, closed_port());
     gate.pass(socket.local_addr().unwrap());
     assert_may_retry(&mut get(port, "/").await, "has not started in time").await;
     assert_eq!(gate.held(), 0);
