@@ -6,7 +6,7 @@ use std::time::Duration;
 use http_body_util::{BodyExt, Either, Full};
 use hyper::body::{Body, Bytes, Incoming};
 use hyper::header::{
-    CACHE_CONTROL, CONNECTION, CONTENT_TYPE, EXPECT, HeaderName, HeaderValue, RETRY_AFTER, TE, TRANSFER_ENCODING, UPGRADE,
+    CACHE_CONTROL, CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, EXPECT, HeaderName, HeaderValue, RETRY_AFTER, TE, TRANSFER_ENCODING, UPGRADE,
 };
 use hyper::{HeaderMap, Method, Request, Response, StatusCode, Version};
 use tokio::time::Instant;
@@ -39,6 +39,7 @@ const ASLEEP: &str = "This site sleeps, and this request does not wake it.\n";
 const WAITING_PAGE: OwnAnswer = (StatusCode::SERVICE_UNAVAILABLE, include_str!("waiting.html"));
 const UNREACHABLE: OwnAnswer = (StatusCode::BAD_GATEWAY, "This site has moved, and its new location cannot be reached.\n");
 const UNANSWERED: OwnAnswer = (StatusCode::BAD_GATEWAY, "This site has not answered. It may have acted on the request.\n");
+const OTHER_CODING: OwnAnswer = (StatusCode::BAD_GATEWAY, "This site has answered with another transfer coding than `chunked`.\n");
 
 pub(crate) type Answer = Response<Either<Passed, Full<Bytes>>>;
 
@@ -131,6 +132,13 @@ pub(crate) async fn proxy(gate: Gate, mut request: Request<Incoming>, mut deadli
     };
     let flight = flight.using(open);
     *response.version_mut() = version;
+    if response.headers().contains_key(TRANSFER_ENCODING) {
+        if !response.headers().get_all(TRANSFER_ENCODING).iter().map(|it| it.as_bytes().to_ascii_lowercase()).eq([b"chunked"]) {
+            return own_answer(OTHER_CODING, false);
+        }
+        // The chunks decide where the body ends (RFC 9112, section 6.3).
+        response.headers_mut().remove(CONTENT_LENGTH);
+    }
     remove_hop_headers(response.headers_mut());
     let is_upgraded = response.status() == StatusCode::SWITCHING_PROTOCOLS;
     // In both cases, it is not known where the client's next request would begin.

@@ -67,3 +67,20 @@ async fn a_request_with_an_ambiguous_end_is_refused_and_nothing_follows_it() {
         assert!(!client.read_u8().await.is_ok_and(|byte| byte == b'H'), "{framing}");
     }
 }
+
+#[tokio::test]
+async fn the_chunks_of_an_answer_decide_its_length_and_other_codings_are_refused() {
+    let (gate, port) = start_gate(Limits::default()).await;
+    let application = application(&gate).await;
+    for (framing, status, end) in
+        [("Chunked\r\ncontent-length: 2", " 200 ", "whole\r\n0\r\n\r\n"), ("gzip, chunked", " 502 ", "`chunked`.\n")]
+    {
+        let mut client = send(port, "GET / HTTP/1.1\r\nhost: shop.example\r\nconnection: close\r\n\r\n").await;
+        let (mut backend, _) = next_request(&application).await;
+        let head = format!("HTTP/1.1 200 OK\r\nconnection: close\r\ntransfer-encoding: {framing}\r\n\r\n");
+        backend.write_all(format!("{head}5\r\nwhole\r\n0\r\n\r\n").as_bytes()).await.unwrap();
+        let mut answer = String::new();
+        client.read_to_string(&mut answer).await.unwrap();
+        assert!(answer.contains(status) && answer.ends_with(end), "{answer}");
+    }
+}
