@@ -101,7 +101,7 @@ pub use references::{PROVIDED, reads, reads_at_start, reads_if_present, required
 pub use render::certificates::{ISSUED_LABEL, SOLVER_LABEL, certificate_name};
 pub use render::escapes::ESCAPED_ANNOTATION;
 pub use render::forwarder::{FORWARDER, FORWARDER_CERTIFICATES, FORWARDER_LABEL, FORWARDER_PORT, FORWARDER_REQUEST, not_evicted};
-pub use render::gate::{GATE_ORDER, lead_to_origin};
+pub use render::gate::{GATE_ORDER, lead_origin_to, lead_to_origin};
 pub use render::gated::{GATE, GATE_CONTROL_PORT, GATE_LABEL, GATE_ORIGIN, origin_of};
 pub use render::shared_gate::{GATE_NAMESPACE, SHARED_GATE, SHARED_GATE_FOLDER, SHARED_GATE_POLICY, SHARED_GATE_READY_PORT};
 pub use render::unconfined::DEFERRED;

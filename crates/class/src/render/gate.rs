@@ -41,12 +41,25 @@ impl Rendered {
 pub fn lead_to_origin(service: &mut Value, origin: &Value) {
     service["spec"]["selector"] = origin["spec"]["selector"].clone();
     for port in items_mut(service, "/spec/ports") {
-        if let Some(own) = list(&origin["spec"], "ports")
-            .find(|it| it["name"] == format!("port-{}", port["targetPort"]) || it["name"] == port["targetPort"])
-        {
+        if let Some(own) = list(&origin["spec"], "ports").find(|it| is_origin_of(port, it)) {
             port["targetPort"] = own["targetPort"].clone();
         }
     }
+}
+
+/// Leads the origin of the Service `gated` to the pods and ports of an `updated` Service. It keeps the numbers at which the gate connects.
+pub fn lead_origin_to(origin: &mut Value, gated: &Value, updated: &Value) {
+    origin["spec"]["selector"] = updated["spec"]["selector"].clone();
+    for own in items_mut(origin, "/spec/ports") {
+        let old = list(&gated["spec"], "ports").find(|port| is_origin_of(port, own) || port["targetPort"] == own["targetPort"]);
+        if let Some(new) = old.and_then(|old| list(&updated["spec"], "ports").find(|it| it["port"] == old["port"])) {
+            own["targetPort"] = new.get("targetPort").unwrap_or(&new["port"]).clone();
+        }
+    }
+}
+
+fn is_origin_of(port: &Value, of_origin: &Value) -> bool {
+    of_origin["name"] == format!("port-{}", port["targetPort"]) || of_origin["name"] == port["targetPort"]
 }
 
 impl GatePlan {

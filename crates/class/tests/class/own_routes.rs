@@ -83,6 +83,24 @@ fn a_service_whose_port_is_taken_reaches_the_gate_on_another_one_and_gets_its_ow
 }
 
 #[test]
+fn an_origin_follows_another_target_port_and_keeps_the_port_that_the_gate_uses() {
+    let rendered = |target: &str| {
+        let manifests = MANIFESTS.replace("port: 81", &format!("port: 81, targetPort: {target}"));
+        rendered_from(&manifests, fixtures::site().entry, None).expect("valid")
+    };
+    let service = |target| rendered(target).manifests().find(|it| it.id.name == "api").expect("a Service").body.clone();
+    let (old, mut gated) = (rendered("8081"), service("8081"));
+    let mut origin = old.gate.iter().flatten().next().expect("a gate").objects[2].body.clone();
+    old.lead_to_gate(&mut gated);
+    for target in ["8082", "8081", "8083"] {
+        roadstead_class::lead_origin_to(&mut origin, &gated, &service(target));
+        let mut without_gate = gated.clone();
+        roadstead_class::lead_to_origin(&mut without_gate, &origin);
+        assert_eq!((&origin["spec"]["ports"][0]["port"], without_gate), (&8081.into(), service(target)));
+    }
+}
+
+#[test]
 fn an_entry_of_another_kind_does_not_drop_annotations_in_silence() {
     let gateway = || TrafficEntry::Gateway { name: "edge".to_owned(), namespace: "edge".to_owned() };
     let leaving = rendered(gateway(), Some(Stage::FinalCopy)).expect("the tenant can leave");

@@ -10,7 +10,9 @@ use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
 use kube::api::ListParams;
-use roadstead_class::{FORWARDER, GATE, GATE_LABEL, GATE_ORDER, GATE_ORIGIN, GatePlan, Manifest, ObjectId, Rendered, TENANT_LABEL, scales};
+use roadstead_class::{
+    FORWARDER, GATE, GATE_LABEL, GATE_ORDER, GATE_ORIGIN, GatePlan, Manifest, ObjectId, Rendered, TENANT_LABEL, lead_origin_to, scales,
+};
 use roadstead_core::model::Role;
 use roadstead_core::model::migration::{Side, Stage};
 use roadstead_core::reconcile::{NamespaceSeen, Part};
@@ -239,9 +241,28 @@ impl TenantWork<'_> {
         if let Some(body) = rendered {
             return self.writer.apply(id, &self.namespace, &body, MANAGER).await.map(drop);
         }
-        let Some(mut body) = self.read_namespace(|cluster, ns| gated::ungated(cluster, ns, id)) else {
-            return Ok(());
-        };
+        let Some(body) = self.read_namespace(|cluster, ns| gated::ungated(cluster, ns, id)) else { return Ok(()) };
+        self.apply_managed(id, body).await
+    }
+
+    /// Leads the origins of an outdated gate to the rendered pods, so that its held requests reach them.
+    pub(super) async fn follow_with_origins(&self, plan: &GatePlan) -> Result<(), Failed> {
+        for service in &plan.services {
+            let (id, rendered) = (core_object("Service", &service.origin), self.rendered()?);
+            let body_of = |id| self.live(id).map(|live| live.managed.to_value());
+            let updated = rendered.part(Part::Workloads).find(|manifest| manifest.id == service.id);
+            let (Some(old), Some(gated), Some(updated)) = (body_of(&id), body_of(&service.id), updated) else { continue };
+            let mut body = old.clone();
+            lead_origin_to(&mut body, &gated, &updated.body);
+            if body != old {
+                self.apply_managed(&id, body).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Applies fields that were read from the live object.
+    async fn apply_managed(&self, id: &ObjectId, mut body: Value) -> Result<(), Failed> {
         (body["apiVersion"], body["kind"], body["metadata"]["name"]) = (json!(id.api_version), json!(id.kind), json!(id.name));
         self.writer.apply(id, &self.namespace, &body, MANAGER).await.map(drop)
     }

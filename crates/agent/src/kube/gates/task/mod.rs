@@ -198,8 +198,12 @@ impl Task {
             self.allow_stop(work, !is_in_path || self.is_drain_over(work));
         }
         if work.can_have_gate() {
-            // A changed Deployment replaces the pod, so it waits while requests may be held.
-            self.put(work, &plan.objects, matches!(job, GateJob::Enter | GateJob::Expect(_) | GateJob::Forward(_))).await?;
+            // A changed Deployment replaces the pod, so it waits while requests may be held. The old pod needs its old ports.
+            match job {
+                GateJob::Hold if is_in_path && work.has_gate() && work.is_gate_outdated() => {}
+                GateJob::Release if work.has_gate() && work.is_gate_outdated() => work.follow_with_origins(plan).await?,
+                _ => self.put(work, &plan.objects, matches!(job, GateJob::Enter | GateJob::Expect(_) | GateJob::Forward(_))).await?,
+            }
             self.lead(work, job, plan, is_in_path && is_alone).await?;
         }
         self.judge(work, self.gate.unreached.as_ref().map(|(_, why)| why.clone()).filter(|why| !why.is_empty()));
