@@ -4,6 +4,7 @@ use std::fs::{self, File, Permissions};
 use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::Path;
+use std::time::Duration;
 
 use roadstead_core::model::Timestamp;
 use roadstead_mover::Accepted;
@@ -16,6 +17,10 @@ use super::late_writes;
 use super::restic::{DISCARD, Error, LOCKED, NO_REPOSITORY, Repository, Restic, WRONG_PASSWORD};
 use super::unpack::{empty, unpack};
 use crate::failed::Failed;
+
+/// How often the store is asked while a tenant's writes wait for it, and how long its answer may take.
+const PROBE_EVERY: Duration = Duration::from_secs(30);
+const PROBE_WITHIN: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Job {
@@ -32,6 +37,9 @@ pub enum Job {
         /// Whether the tenant may delete files meanwhile.
         #[serde(default)]
         is_in_use: bool,
+        /// Whether the tenant's writes wait for the end of the job.
+        #[serde(default)]
+        holds_writes: bool,
         /// When the tenant's previous backup began. Without it, files are read even if they seem unchanged.
         previous: Option<Timestamp>,
     },
@@ -98,7 +106,12 @@ impl Job {
                     listed => Ok(serde_json::from_slice(&listed?)?),
                 };
             }
-            Self::Save { volume, tag, is_in_use, previous } => return Ok(json!(save(restic, volume, tag, *is_in_use, *previous).await?)),
+            Self::Save { volume, tag, is_in_use, holds_writes, previous } => {
+                return tokio::select! {
+                    saved = save(restic, volume, tag, *is_in_use, *previous) => Ok(json!(saved?)),
+                    error = until_store_fails(|| restic.run(&["cat", "config"], &[])), if *holds_writes => Err(error),
+                };
+            }
             Self::TryLock => drop(restic.run_locking(&["snapshots"], &[]).await?),
             Self::Manifest(tag) => return Ok(serde_json::from_slice(&manifest(restic, tag).await?)?),
             Self::Verify(snapshot) => {
@@ -184,6 +197,18 @@ async fn save(restic: &Restic<'_>, volume: &str, tag: &str, is_in_use: bool, pre
     back_up("--force").await.map(files)
 }
 
+/// restic waits for a store for a quarter of an hour and more, and its progress does not tell a slow store from one that hangs.
+async fn until_store_fails<T, F: Future<Output = Result<T, Error>>>(probe: impl Fn() -> F) -> Error {
+    loop {
+        tokio::time::sleep(PROBE_EVERY).await;
+        match tokio::time::timeout(PROBE_WITHIN, probe()).await {
+            Ok(Ok(_)) => {}
+            Ok(Err(error)) => return error,
+            Err(_) => return Error::of("the store has not answered for a minute while `quiesce.backup` held the tenant's writes back"),
+        }
+    }
+}
+
 async fn erase(restic: &Restic<'_>) -> Result<(), Error> {
     let all: Vec<Snapshot> = serde_json::from_slice(&restic.run(&["snapshots", "--no-lock"], &[]).await?)?;
     restic.run(&["unlock", "--remove-all"], &[]).await?;
@@ -213,4 +238,22 @@ async fn fill(restic: &Restic<'_>, files: &Files) -> Result<(), Error> {
         Ok(rustix::fs::syncfs(opened)?)
     };
     Ok(tokio::task::spawn_blocking(finish).await??)
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::{Instant, sleep};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn writes_wait_for_a_slow_store_but_not_for_one_that_hangs() {
+        let (began, hangs_after) = (Instant::now(), Duration::from_secs(3600));
+        let probe = || async move {
+            sleep(if began.elapsed() < hangs_after { PROBE_WITHIN / 2 } else { hangs_after }).await;
+            Ok(())
+        };
+        until_store_fails(probe).await;
+        assert_eq!(began.elapsed(), hangs_after + PROBE_EVERY + PROBE_WITHIN);
+    }
 }

@@ -35,6 +35,10 @@ pub trait TenantData: Send {
     fn is_blank(&self, _volume: &str) -> bool {
         false
     }
+    /// Whether a hook holds the tenant's writes back until [`Self::release`].
+    fn holds_writes(&self) -> bool {
+        false
+    }
     /// Ends the hook after the files were read.
     async fn release(&mut self) -> Result<(), Failed>;
     /// Lets calls reach empty, temporary volumes with these names. Returns false if the cluster cannot make them.
@@ -74,16 +78,25 @@ impl Session {
         if known.newest.is_none() {
             self.run::<Value>(None, Job::List { may_create: true }).await?;
         }
+        // A hook must not hold writes back again for a store that still fails.
+        if known.failure.is_some() && point.consistency == Consistency::Live {
+            self.run::<()>(None, Job::TryLock).await?;
+        }
         point.consistency = self.data.hold(point.consistency, &self.turn).await?;
         let is_in_use = matches!(point.consistency, Consistency::Live | Consistency::Hook);
         // After a clock was set back, the times of files prove nothing.
         let previous =
             known.newest.as_ref().filter(|newest| point.cause != Cause::Replaced && newest.time < point.time).map(|newest| newest.time);
-        for volume in contents.volumes.keys() {
-            let job = Job::Save { volume: volume.clone(), tag: backup_tag(point), is_in_use, previous };
-            let saved = if self.data.is_blank(volume) { Files::default() } else { self.run(Some(volume), job).await? };
-            files.insert(volume.clone(), saved);
-        }
+        let (holds_writes, turn) = (self.data.holds_writes(), self.turn.clone());
+        let save = async {
+            for volume in contents.volumes.keys() {
+                let job = Job::Save { volume: volume.clone(), tag: backup_tag(point), is_in_use, holds_writes, previous };
+                let saved = if self.data.is_blank(volume) { Files::default() } else { self.run(Some(volume), job).await? };
+                files.insert(volume.clone(), saved);
+            }
+            Ok::<_, Failed>(())
+        };
+        if holds_writes { turn.keep_during(save).await } else { save.await }?;
         self.data.release().await?;
         // restic does not write a block again that the store has, even a damaged one.
         if point.cause != Cause::Scheduled || known.may_be_damaged() {

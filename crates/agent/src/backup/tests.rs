@@ -31,7 +31,7 @@ async fn a_restore_into_storage_that_refuses_owners_ends_only_if_that_is_accepte
     let repository = Repository { location, password: "password".to_owned(), credentials: Credentials::new() };
     let restores = async {
         Call::new(repository.clone(), Job::List { may_create: true }).run(None, None).await?;
-        let save = Job::Save { volume: "data".to_owned(), tag: "tag".to_owned(), is_in_use: false, previous: None };
+        let save = Job::Save { volume: "data".to_owned(), tag: "tag".to_owned(), is_in_use: false, holds_writes: false, previous: None };
         let fill = Job::Fill(serde_json::from_value(Call::new(repository.clone(), save).run(Some(&source), None).await?).unwrap());
         let strict = Call::new(repository.clone(), fill);
         let lenient = Call { accepted: Accepted { owners: true, ..Accepted::default() }, ..strict.clone() };

@@ -36,8 +36,8 @@ use crate::interpreter::{DesiredTenant, Interpreter};
 
 /// The pause after a failure, for backups and for restores. A new request ends it.
 const RETRY_AFTER: [Duration; 2] = [Duration::from_secs(60), Duration::from_secs(10)];
-/// The pause after a backup that has waited for a cloud's snapshots in vain. Google allows six of a disk in an hour.
-const RETRY_SNAPSHOTS_AFTER: Duration = Duration::from_secs(600);
+/// The pause after a backup that has held a lock in vain, or waited for a cloud's snapshots. Google allows six of a disk in an hour.
+const RETRY_AFTER_WAIT: Duration = Duration::from_secs(600);
 /// For how long the schedule waits for a restored tenant to start. A backup would end the holders that keep its disks attached.
 const START_WITHIN: Duration = Duration::from_secs(300);
 /// A report takes no further news above this size, because the end of a restore carries secrets.
@@ -249,7 +249,7 @@ impl Backups {
         }
         for news in news {
             let has_failed = matches!(news, News::Failed(..) | News::Stage(.., Err(_)));
-            let pause = if running.turn.waited().is_zero() { RETRY_AFTER[lane(running.work)] } else { RETRY_SNAPSHOTS_AFTER };
+            let pause = if running.turn.waited().is_zero() { RETRY_AFTER[lane(running.work)] } else { RETRY_AFTER_WAIT };
             known.failed = has_failed.then(|| (running.work, running.revision, Instant::now() + pause));
             known.restored = matches!(news, News::Stage(_, RestoreStage::Write, Ok(_))).then(Instant::now);
             known.unconfirmed.retain(|old| discriminant(old) != discriminant(&news) && !matches!(old, News::Failed(..)));

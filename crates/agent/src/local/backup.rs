@@ -62,6 +62,10 @@ impl TenantData for Folders {
         Ok(Consistency::Hook)
     }
 
+    fn holds_writes(&self) -> bool {
+        !self.hooks.is_empty()
+    }
+
     async fn release(&mut self) -> Result<(), Failed> {
         Hook::end_all(&mut self.hooks).await
     }

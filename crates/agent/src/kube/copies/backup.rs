@@ -31,7 +31,7 @@ use crate::kube::object::labels::HOLDER_ANNOTATION;
 use crate::kube::observe::namespace::namespace_of;
 use crate::kube::record::core_object;
 use crate::kube::requests::{call, call_opt, patch_as};
-use crate::mover_pod::protocol::{Event, Order, SecretData};
+use crate::mover_pod::protocol::{Event, MountedVolume, Order, SecretData};
 
 /// See [`TenantData::swap_note`].
 const RESTORE_ANNOTATION: &str = "roadstead.dev/restore";
@@ -155,13 +155,21 @@ impl Claims {
         self.pods.end(&self.pods.holders().await?).await
     }
 
-    /// Starts the mover for calls that need no volume, and returns its name.
-    async fn mover_without_volumes(&self) -> Result<String, Failed> {
-        let (manifest, began) = (manifests::secrets_mover(&self.settings, self.pods.tenant), Instant::now());
+    /// Calls the mover that has a volume, or any mover without one. A mover runs before it listens, and the mounter may replace it.
+    async fn connect(&mut self, volume: Option<&str>) -> Result<(MoverCall, Option<MountedVolume>), Failed> {
+        let began = Instant::now();
         loop {
-            match self.pods.start_mover(&manifest).await {
+            let place = self.places().await?.into_iter().find(|(name, _)| volume.is_none_or(|wanted| wanted == name));
+            let connected = async {
+                let (mover, mounted) = match place {
+                    Some((_, (mover, mounted))) => (mover, volume.map(|_| mounted)),
+                    None => (self.pods.start_mover(&manifests::secrets_mover(&self.settings, self.pods.tenant)).await?.name_any(), None),
+                };
+                Ok((MoverCall::new(&self.pods.writer.client, &mover).await?, mounted))
+            };
+            match connected.await {
                 Err(Failed::Transient { .. }) if began.elapsed() < MOUNT_WITHIN => tokio::time::sleep(RETRY_PAUSE).await,
-                started => return Ok(started?.name_any()),
+                result => return result,
             }
         }
     }
@@ -260,12 +268,18 @@ impl TenantData for Claims {
         }
         self.mount(&self.listed.0.clone(), &StandIns::new(), true).await?;
         // Writes must not wait for the start of pods.
-        self.places().await?;
+        for volume in self.places().await?.into_keys() {
+            self.connect(Some(&volume)).await?;
+        }
         Ok(if may_write && self.begin_hooks().await? { Consistency::Hook } else { consistency })
     }
 
     fn is_blank(&self, volume: &str) -> bool {
         self.blank.contains(volume)
+    }
+
+    fn holds_writes(&self) -> bool {
+        !self.hooks.is_empty()
     }
 
     async fn release(&mut self) -> Result<(), Failed> {
@@ -321,11 +335,7 @@ impl TenantData for Claims {
         if self.mounter.is_empty() && !matches!(call.job, Job::Erase { .. }) {
             self.end_mounts().await?;
         }
-        let place = self.places().await?.into_iter().find(|(name, _)| volume.is_none_or(|wanted| wanted == name));
-        let (mover, mounted) = match place {
-            Some((_, (mover, mounted))) => (mover, volume.map(|_| mounted)),
-            None => (self.mover_without_volumes().await?, None),
-        };
+        let ((mut connection, mounted), meter) = (self.connect(volume).await?, Meter::default());
         if matches!(call.job, Job::Fill(_) | Job::Empty) {
             self.check_may_write().await?;
         }
@@ -333,8 +343,7 @@ impl TenantData for Claims {
             call.accepted = stream::accepted(&self.pods.writer.client, &self.pods.namespace, claim).await?;
         }
         add_identity(&mut call.repository.credentials);
-        let (mut connection, meter) = (MoverCall::new(&self.pods.writer.client, &mover).await?, Meter::default());
-        let event = connection.order(&Order::Restic(Box::new(call), mounted), &mut meter.begin(&mover)).await;
+        let event = connection.order(&Order::Restic(Box::new(call), mounted), &mut meter.begin(volume.unwrap_or_default())).await;
         let Event::Answer(answer) = event.map_err(|error| errors::retry(error.why))? else {
             return Err(errors::retry("the mover has sent no answer"));
         };
