@@ -40,7 +40,13 @@ impl Snapshot {
 
 impl Repository {
     pub(super) fn restic(&self) -> Restic<'_> {
-        Restic { repository: self, folder: Path::new("/"), scratch: None, accepted: Accepted::default() }
+        Restic {
+            repository: self,
+            folder: Path::new("/"),
+            scratch: None,
+            accepted: Accepted::default(),
+            patience: std::time::Duration::MAX,
+        }
     }
 
     pub(crate) async fn mark(&self, ending: &Ending, revision: Revision, may_create: bool) -> Result<(), Failed> {

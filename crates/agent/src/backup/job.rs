@@ -11,6 +11,7 @@ use roadstead_mover::Accepted;
 use roadstead_seal::repository::key_text;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use tokio::time::timeout;
 
 use super::format::{Files, MANIFEST, Snapshot};
 use super::late_writes;
@@ -18,9 +19,8 @@ use super::restic::{DISCARD, Error, LOCKED, NO_REPOSITORY, Repository, Restic, W
 use super::unpack::{empty, unpack};
 use crate::failed::Failed;
 
-/// How often the store is asked while a tenant's writes wait for it, and how long its answer may take.
-const PROBE_EVERY: Duration = Duration::from_secs(30);
-const PROBE_WITHIN: Duration = Duration::from_secs(60);
+/// How long a tenant's writes wait for an upload without progress. restic shows none while it sends its last 80 MiB.
+const STALL_WITH_LOCK: Duration = Duration::from_secs(180);
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Job {
@@ -88,7 +88,8 @@ impl Call {
             return Err(Failed::Refused("the job names no volume".to_owned()));
         }
         let folder = volume.unwrap_or(Path::new("/"));
-        Ok(self.job.run(&Restic { repository: &self.repository, folder, scratch, accepted: self.accepted }).await?)
+        let patience = if matches!(self.job, Job::Save { holds_writes: true, .. }) { STALL_WITH_LOCK } else { Duration::MAX };
+        Ok(self.job.run(&Restic { repository: &self.repository, folder, scratch, accepted: self.accepted, patience }).await?)
     }
 }
 
@@ -106,11 +107,8 @@ impl Job {
                     listed => Ok(serde_json::from_slice(&listed?)?),
                 };
             }
-            Self::Save { volume, tag, is_in_use, holds_writes, previous } => {
-                return tokio::select! {
-                    saved = save(restic, volume, tag, *is_in_use, *previous) => Ok(json!(saved?)),
-                    error = until_store_fails(|| restic.run(&["cat", "config"], &[])), if *holds_writes => Err(error),
-                };
+            Self::Save { volume, tag, is_in_use, previous, .. } => {
+                return Ok(json!(save(restic, volume, tag, *is_in_use, *previous).await?));
             }
             Self::TryLock => drop(restic.run_locking(&["snapshots"], &[]).await?),
             Self::Manifest(tag) => return Ok(serde_json::from_slice(&manifest(restic, tag).await?)?),
@@ -187,7 +185,9 @@ async fn save(restic: &Restic<'_>, volume: &str, tag: &str, is_in_use: bool, pre
     if let Some(previous) = previous {
         let between = jiff::Timestamp::from_millisecond(previous.0.try_into()?)?..began;
         match back_up("--").await {
-            Ok(made) if matches!(late_writes::are_saved(restic, &made.snapshot_id, between).await, Ok(true)) => {
+            Ok(made)
+                if matches!(timeout(restic.patience, late_writes::are_saved(restic, &made.snapshot_id, between)).await, Ok(Ok(true))) =>
+            {
                 return Ok(files(made));
             }
             Err(error) if !error.is_of_other_snapshot() => return Err(error),
@@ -195,18 +195,6 @@ async fn save(restic: &Restic<'_>, volume: &str, tag: &str, is_in_use: bool, pre
         }
     }
     back_up("--force").await.map(files)
-}
-
-/// restic waits for a store for a quarter of an hour and more, and its progress does not tell a slow store from one that hangs.
-async fn until_store_fails<T, F: Future<Output = Result<T, Error>>>(probe: impl Fn() -> F) -> Error {
-    loop {
-        tokio::time::sleep(PROBE_EVERY).await;
-        match tokio::time::timeout(PROBE_WITHIN, probe()).await {
-            Ok(Ok(_)) => {}
-            Ok(Err(error)) => return error,
-            Err(_) => return Error::of("the store has not answered for a minute while `quiesce.backup` held the tenant's writes back"),
-        }
-    }
 }
 
 async fn erase(restic: &Restic<'_>) -> Result<(), Error> {
@@ -238,22 +226,4 @@ async fn fill(restic: &Restic<'_>, files: &Files) -> Result<(), Error> {
         Ok(rustix::fs::syncfs(opened)?)
     };
     Ok(tokio::task::spawn_blocking(finish).await??)
-}
-
-#[cfg(test)]
-mod tests {
-    use tokio::time::{Instant, sleep};
-
-    use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn writes_wait_for_a_slow_store_but_not_for_one_that_hangs() {
-        let (began, hangs_after) = (Instant::now(), Duration::from_secs(3600));
-        let probe = || async move {
-            sleep(if began.elapsed() < hangs_after { PROBE_WITHIN / 2 } else { hangs_after }).await;
-            Ok(())
-        };
-        until_store_fails(probe).await;
-        assert_eq!(began.elapsed(), hangs_after + PROBE_EVERY + PROBE_WITHIN);
-    }
 }

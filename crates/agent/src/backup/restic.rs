@@ -17,6 +17,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::credentials::{self, Credentials};
+use super::progress::Progress;
 use crate::failed::Failed;
 
 /// restic's exit codes from version 0.17 on.
@@ -114,6 +115,8 @@ pub(super) struct Restic<'a> {
     pub(super) scratch: Option<&'a Path>,
     /// What a restore may leave as the storage has it.
     pub(super) accepted: Accepted,
+    /// How long a command may run without progress.
+    pub(super) patience: Duration,
 }
 
 /// Sends a signal to a process that has not ended when this value is dropped.
@@ -161,11 +164,16 @@ impl Restic<'_> {
             let is_unreachable = timeout(QUICK, retries.subscribe().wait_for(|it| *it >= MAX_FIRST_RETRIES)).await.is_ok();
             is_unreachable || !is_at_work.load(Ordering::Relaxed)
         };
+        let progress = Progress::default();
+        let on_output = |line: &[u8]| {
+            is_at_work.store(true, Ordering::Relaxed);
+            progress.note(line);
+        };
         let all = async {
             tokio::join!(
                 child.wait(),
                 write,
-                collect(stdout, &mut output, MAX_OUTPUT_BYTES.0, |_| is_at_work.store(true, Ordering::Relaxed)),
+                collect(stdout, &mut output, MAX_OUTPUT_BYTES.0, on_output),
                 collect(stderr, &mut errors, MAX_OUTPUT_BYTES.1, on_error)
             )
             .0
@@ -173,6 +181,9 @@ impl Restic<'_> {
         let status = tokio::select! {
             status = all => Some(status?),
             true = silence => None,
+            () = progress.stalls_for(self.patience) => {
+                return Err(Error::of("the store has stopped taking data while `quiesce.backup` held the tenant's writes back"));
+            }
         };
         let ignored = credentials::ignored(&self.repository.credentials);
         let status = status.ok_or_else(|| Error::of(format!("the store cannot be reached: {}{ignored}", messages(&errors))))?;
