@@ -1,4 +1,7 @@
-"""A web program that keeps orders in the database that its argument names. It ends at SIGTERM without finishing its requests."""
+"""A web program that keeps orders in the database that its first argument names, and listens on the port in the second.
+
+It ends at SIGTERM without finishing its requests.
+"""
 
 import os
 import queue
@@ -91,4 +94,4 @@ class Server(ThreadingTCPServer):
 
 
 signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
-Server(("", 8080), Handler).serve_forever()
+Server(("", int(sys.argv[2]) if len(sys.argv) > 2 else 8080), Handler).serve_forever()

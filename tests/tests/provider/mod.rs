@@ -20,7 +20,8 @@ async fn tenants_sleep_are_adopted_move_and_fail_over_behind_kube_proxy_and_enfo
     let in_red = async {
         sleep(&pair).await.context("sleep")?;
         adoption(&pair).await.context("adoption")?;
-        moving(&pair).await.context("move")
+        moving(&pair).await.context("move")?;
+        other_ports(&pair).await.context("other ports")
     };
     tokio::try_join!(check(&pair), in_red).with_context(|| pair.state())?;
     failover(&mut pair).await.with_context(|| pair.state()).context("failover")
@@ -101,6 +102,24 @@ async fn moving(pair: &Pair) -> Result<()> {
         Ok(())
     })
     .await
+}
+
+/// Clients of the old address still reach a tenant whose Service and container get other ports during the soak time.
+async fn other_ports(pair: &Pair) -> Result<()> {
+    let changes = [("1.0.0", "2.0.0"), ("port: 80,", "port: 81,"), ("8080", "8081"), ("}}\"]", "}}\", \"8081\"]")];
+    for name in ["fleet.yaml", "service.yaml", "sqlite.yaml"] {
+        let path = pair.clusters.group.folder().join(name);
+        std::fs::write(&path, changes.iter().fold(std::fs::read_to_string(&path)?, |text, (old, new)| text.replace(old, new)))?;
+    }
+    pair.run("apply -f fleet.yaml").await?;
+    pair.apply_shop("acme", &json!({"class": "shop@2.0.0", "backup": {"store": "vault", "every": "24h"}}))?;
+    until("the new pod answers", async || {
+        let found = pair.kubectl_in(BLUE, "acme", "get pods -l app=web -o jsonpath={..httpGet.port}{..containerStatuses[*].ready}")?;
+        ensure!(found == "8081true", "{found}");
+        pair.clusters.ask(BLUE, "acme", ("GET", "/all"), "").await
+    })
+    .await?;
+    until("the old address answers", || pair.clusters.ask(RED, "acme", ("GET", "/all"), "")).await.map(drop)
 }
 
 async fn failover(pair: &mut Pair) -> Result<()> {

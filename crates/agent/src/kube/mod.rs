@@ -255,7 +255,7 @@ impl Interpreter for KubeInterpreter {
         if *action == Action::Put(Part::Routes) && work.still_needs_forwarder() {
             return Err(errors::retry("its forwarder stays until its gate runs"));
         }
-        if *action == Action::Put(Part::Workloads) && self.shared.gates.holds_update(desired) && Box::pin(work.ends_only_pod()).await? {
+        if *action == Action::Put(Part::Workloads) && self.shared.gates.holds_update(&work) && Box::pin(work.ends_only_pod()).await? {
             if !self.shared.gates.prepares_restart(desired.intent.id) {
                 Box::pin(work.check_successors()).await?;
             }

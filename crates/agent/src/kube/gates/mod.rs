@@ -30,8 +30,8 @@ pub use self::shared::PORTS as SHARED_PORTS;
 pub(super) use self::shared::SLICE_MANAGER;
 use self::shared::SharedGate;
 use self::task::Task;
-use self::wish::{DRAINED_WITHIN, Progress, Restart, Stop, Wish, plan_of};
-use super::actions::Writer;
+use self::wish::{DRAINED_WITHIN, Progress, Restart, Stop, Wish, plan_of, services_for};
+use super::actions::{TenantWork, Writer};
 use super::errors;
 use super::object::forwarder::shared_gate_policy;
 use super::store::NamespaceState;
@@ -182,11 +182,13 @@ impl Gates {
         if has_begun { Ok(Some(Stopping(wish))) } else { Err(errors::retry("its stop has ended before its requests were drained")) }
     }
 
-    /// Whether an update that restarts the tenant's only pod should hold its requests.
-    pub(super) fn holds_update(&self, tenant: &DesiredTenant) -> bool {
+    /// Whether an update that restarts the tenant's only pod should hold its requests. No gate enters a Service that the update changes.
+    pub(super) fn holds_update(&self, work: &TenantWork<'_>) -> bool {
+        let tenant = work.desired;
+        let can_enter = plan_of(tenant).is_some_and(|plan| services_for(GateJob::Enter, plan).all(|id| work.is_service_current(id)));
         let is_dormant = self.tasks().get(&tenant.intent.id).is_some_and(|task| task.progress.borrow().is_dormant);
         let may_restart = wish::may_restart(&self.balanced().corrected(tenant));
-        may_restart && !is_dormant && !self.failed_updates().contains_key(&tenant.intent.id)
+        may_restart && can_enter && !is_dormant && !self.failed_updates().contains_key(&tenant.intent.id)
     }
 
     pub(super) fn record_update(&self, tenant: &DesiredTenant, has_failed: bool) {

@@ -175,6 +175,20 @@ impl TenantWork<'_> {
         self.read_namespace(|cluster, ns| Some(gated::is_gate_outdated(cluster, ns, self.rendered().ok()?))) == Some(true)
     }
 
+    /// Whether an update has outdated a gate in the path. Its Services lead to its present ports, so it keeps them until it leaves.
+    pub(super) fn keeps_gate_ports(&self) -> bool {
+        self.has_gate() && self.is_gate_outdated()
+    }
+
+    /// What such a gate gets of its planned objects: only the outgoing rules of its policy, which follow the tenant to other clusters.
+    pub(super) fn with_old_ports(&self, objects: &[Manifest]) -> Vec<Manifest> {
+        let with_old_ingress = |mut policy: Manifest| {
+            policy.body["spec"]["ingress"] = self.live(&policy.id)?.managed.to_value()["spec"]["ingress"].take();
+            Some(policy)
+        };
+        objects.iter().filter(|it| it.id.kind == "NetworkPolicy").cloned().filter_map(with_old_ingress).collect()
+    }
+
     /// Whether the routes must still lead to a forwarder from an earlier agent, because the gate that replaces it is not in the path yet.
     pub(crate) fn still_needs_forwarder(&self) -> bool {
         let forwarder = ObjectId { name: FORWARDER.to_owned(), ..gate_deployment() };

@@ -43,17 +43,19 @@ pub(super) fn keep_open_for_service(
     }
 }
 
-/// Keeps the backend of an existing route while it is one of the [`outgoing_services`]. The hostnames change at once.
+/// Keeps the backend of an existing route while it is one of the [`outgoing_services`], or [`lacks_port`]. The hostnames change at once.
 pub(super) fn keep_backend(body: &mut Cow<'_, Value>, cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered, route: &ObjectId) {
     let (places, mut seen) = (backend_pointers(body), Vec::new());
     for place in &places {
         let Some(new) = body.pointer(place).filter(|new| !seen.contains(*new)).cloned() else { continue };
         // The forwarder is no Service of the class, and takes over at once.
-        let successor = rendered.part(Part::Workloads).filter(|it| it.id.kind == "Service" && new["name"] == it.id.name);
-        let outgoing: Vec<_> = successor.flat_map(|successor| outgoing_services(cluster, ns, rendered, successor)).collect();
+        let successor = || rendered.part(Part::Workloads).filter(|it| it.id.kind == "Service" && new["name"] == it.id.name);
+        let unchanged = successor().filter(|it| lacks_port(cluster, ns, it)).map(|it| it.id.clone());
+        let outgoing: Vec<_> =
+            successor().flat_map(|it| outgoing_services(cluster, ns, rendered, it)).map(|it| it.0).chain(unchanged).collect();
         let old =
             cluster.object(ns, route).filter(|_| !outgoing.is_empty()).and_then(|live| live.managed.to_value().pointer(place).cloned());
-        if let Some(old) = old.filter(|old| outgoing.iter().any(|(id, _)| old["name"] == id.name)) {
+        if let Some(old) = old.filter(|old| outgoing.iter().any(|id| old["name"] == id.name)) {
             for place in &places {
                 body.to_mut().pointer_mut(place).into_iter().filter(|it| **it == new).for_each(|it| it.clone_from(&old));
             }
@@ -68,6 +70,15 @@ pub(super) fn backend_pointers(route: &Value) -> Vec<String> {
     let count = |rule: &Value| rule.pointer(list).and_then(Value::as_array).map_or(0, Vec::len);
     let rules = route["spec"]["rules"].as_array().into_iter().flatten().enumerate();
     rules.flat_map(|(index, rule)| (0..count(rule)).map(move |item| format!("/spec/rules/{index}{list}/{item}{end}"))).collect()
+}
+
+/// Whether a Service leads to the tenant's own gate, and has yet to get a rendered port. In the source of a move, it never does.
+fn lacks_port(cluster: &ClusterState, ns: &NamespaceState, service: &Manifest) -> bool {
+    let ports = |body: &Value| {
+        Vec::from_iter(body["spec"]["ports"].as_array().into_iter().flatten().map(|it| [&it["port"], &it["name"]].map(Value::clone)))
+    };
+    let live = cluster.object(ns, &service.id).filter(|live| live.leads_to_gate && !live.leads_to_shared_gate);
+    live.map(|live| ports(&live.managed.to_value())).is_some_and(|old| ports(&service.body).iter().any(|new| !old.contains(new)))
 }
 
 /// The Services that are no longer rendered and still lead to a ready pod, while the pods of their `successor` are not ready.

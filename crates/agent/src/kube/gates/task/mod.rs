@@ -179,9 +179,11 @@ impl Task {
         if !holds || !is_in_path {
             self.allow_stop(work, holds);
         }
+        let passes =
+            |job| job == GateJob::Enter || job == GateJob::Release && self.gate.call.as_ref().is_some_and(|it| it.order == Order::Pass);
         // A gate that has left may lack a certificate that has arrived since its start. It is used again only to keep its connections.
         let is_leaving = self.gate.left.is_some() && self.gate.stays.is_none() && work.live(&gate_deployment()).is_some()
-            || job.is_some_and(|(job, _)| job == GateJob::Enter) && work.is_gate_outdated();
+            || job.is_some_and(|(job, _)| passes(job)) && work.is_gate_outdated();
         let Some((job, plan)) = job.filter(|(job, _)| !is_leaving && (is_in_path || *job != GateJob::Release)) else {
             self.end_restart();
             return self.remove(work).await;
@@ -198,11 +200,10 @@ impl Task {
             self.allow_stop(work, !is_in_path || self.is_drain_over(work));
         }
         if work.can_have_gate() {
-            // A changed Deployment replaces the pod, so it waits while requests may be held. The old pod needs its old ports.
-            match job {
-                GateJob::Hold if is_in_path && work.has_gate() && work.is_gate_outdated() => {}
-                GateJob::Release if work.has_gate() && work.is_gate_outdated() => work.follow_with_origins(plan).await?,
-                _ => self.put(work, &plan.objects, matches!(job, GateJob::Enter | GateJob::Expect(_) | GateJob::Forward(_))).await?,
+            // A changed Deployment replaces the pod, so it waits while requests may be held.
+            self.put(work, &plan.objects, matches!(job, GateJob::Enter | GateJob::Expect(_) | GateJob::Forward(_))).await?;
+            if job == GateJob::Release && work.keeps_gate_ports() {
+                work.follow_with_origins(plan).await?;
             }
             self.lead(work, job, plan, is_in_path && is_alone).await?;
         }
@@ -366,6 +367,7 @@ impl Task {
     /// Applies the objects that are missing or have changed. The Deployment changes only if it `may_change`.
     async fn put(&mut self, work: &TenantWork<'_>, objects: &[Manifest], may_change: bool) -> Result<(), Failed> {
         self.file(work).await?;
+        let objects = if work.keeps_gate_ports() { &work.with_old_ports(objects) } else { objects };
         let is_due = |manifest: &&Manifest| {
             work.live(&manifest.id).is_none() || !self.gate.applied.contains(manifest) && (may_change || manifest.id.kind != "Deployment")
         };
