@@ -52,7 +52,8 @@ pub fn lead_origin_to(origin: &mut Value, gated: &Value, updated: &Value) {
     origin["spec"]["selector"] = updated["spec"]["selector"].clone();
     for own in items_mut(origin, "/spec/ports") {
         let old = list(&gated["spec"], "ports").find(|port| is_origin_of(port, own) || port["targetPort"] == own["targetPort"]);
-        if let Some(new) = old.and_then(|old| list(&updated["spec"], "ports").find(|it| it["port"] == old["port"])) {
+        let with_same = |field: &str| list(&updated["spec"], "ports").find(|it| old.is_some_and(|old| it[field] == old[field]));
+        if let Some(new) = with_same("port").or_else(|| with_same("name")) {
             own["targetPort"] = new.get("targetPort").unwrap_or(&new["port"]).clone();
         }
     }

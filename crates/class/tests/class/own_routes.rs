@@ -98,6 +98,10 @@ fn an_origin_follows_another_target_port_and_keeps_the_port_that_the_gate_uses()
         roadstead_class::lead_to_origin(&mut without_gate, &origin);
         assert_eq!((&origin["spec"]["ports"][0]["port"], without_gate), (&8081.into(), service(target)));
     }
+    let mut renumbered = service("8084");
+    renumbered["spec"]["ports"][0]["port"] = 82.into();
+    roadstead_class::lead_origin_to(&mut origin, &gated, &renumbered);
+    assert_eq!(origin["spec"]["ports"][0]["targetPort"], 8084);
 }
 
 #[test]
