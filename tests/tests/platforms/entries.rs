@@ -23,7 +23,9 @@ async fn requests_and_websockets_follow_a_tenant_from_traefik_to_contour() -> Re
         tokio::try_join!(Entry::start(&red.cluster, &EntryKind::Traefik), Entry::start(&blue.cluster, &EntryKind::Ingress))?;
     let (_relay, relay) = start_relay(&group, &red)?;
     cli::run(&group, 1, &["apply", "-f", &document("fleet.yaml"), "-f", &document("holds.yaml")])?;
-    red.join(&group, &relay, &[traefik.join_flag(), "--openshift"]).await?;
+    // The pods of `openshift-dns` answer no questions, so the gate needs the test bed's name server.
+    let dns = red.cluster.kubectl(&["-n", "kube-system", "get", "pod/kube-dns", "-o", "jsonpath=--dns-address={.status.podIP}/32"])?;
+    red.join(&group, &relay, &[traefik.join_flag(), "--openshift", &dns]).await?;
     blue.join(&group, &relay, &[contour.join_flag()]).await?;
     let result = async {
         // Both tenants are placed while only one cluster has an agent.
