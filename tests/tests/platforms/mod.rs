@@ -6,3 +6,4 @@ mod networks;
 mod openshift;
 mod external_dns;
 mod entries;
+mod changes;

@@ -2,7 +2,7 @@
 //!
 //! In reading order: [`pair`] (the clusters), [`cloud`] (what they have of a cloud), [`flows`] (the allowed connections), this module.
 
-mod pair;
+pub(crate) mod pair;
 mod cloud;
 mod flows;
 
@@ -10,9 +10,7 @@ use anyhow::{Context, Result, ensure};
 use roadstead_tests::process::until;
 use serde_json::{Value, json};
 
-use self::pair::{BLUE, Pair, RED, file};
-
-const WAIT: &str = "--wait --timeout 5m";
+use self::pair::{BLUE, OTHER_PORTS, Pair, RED, WAIT, file};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 3)]
 async fn tenants_sleep_are_adopted_move_and_fail_over_behind_kube_proxy_and_enforced_policies() -> Result<()> {
@@ -106,12 +104,7 @@ async fn moving(pair: &Pair) -> Result<()> {
 
 /// Clients of the old address still reach a tenant whose Service and container get other ports during the soak time.
 async fn other_ports(pair: &Pair) -> Result<()> {
-    let changes = [("1.0.0", "2.0.0"), ("port: 80,", "port: 81,"), ("8080", "8081"), ("}}\"]", "}}\", \"8081\"]")];
-    for name in ["fleet.yaml", "service.yaml", "sqlite.yaml"] {
-        let path = pair.clusters.group.folder().join(name);
-        std::fs::write(&path, changes.iter().fold(std::fs::read_to_string(&path)?, |text, (old, new)| text.replace(old, new)))?;
-    }
-    pair.run("apply -f fleet.yaml").await?;
+    pair.change_class(&[&[("1.0.0", "2.0.0")], &OTHER_PORTS[..]].concat()).await?;
     pair.apply_shop("acme", &json!({"class": "shop@2.0.0", "backup": {"store": "vault", "every": "24h"}}))?;
     until("the new pod answers", async || {
         let found = pair.kubectl_in(BLUE, "acme", "get pods -l app=web -o jsonpath={..httpGet.port}{..containerStatuses[*].ready}")?;

@@ -260,7 +260,7 @@ impl Interpreter for KubeInterpreter {
                 Box::pin(work.check_successors()).await?;
             }
             // The engine repeats the action while the workloads differ. Waiting here would keep other tenants' changes from their slots.
-            let Some(_held) = self.shared.gates.hold_for_restart(desired).await else { return Ok(()) };
+            let Some(_held) = self.shared.gates.hold_for_restart(&work).await else { return Ok(()) };
             let result = Box::pin(work.act(action)).await;
             self.shared.gates.record_update(desired, result.is_err());
             return result;

@@ -182,13 +182,15 @@ impl Gates {
         if has_begun { Ok(Some(Stopping(wish))) } else { Err(errors::retry("its stop has ended before its requests were drained")) }
     }
 
-    /// Whether an update that restarts the tenant's only pod should hold its requests. No gate enters a Service that the update changes.
+    /// Whether an update that restarts the tenant's only pod should hold its requests. The update must keep the gate's first Service, through
+    /// which the gate proves that it reaches the old pods.
     pub(super) fn holds_update(&self, work: &TenantWork<'_>) -> bool {
         let tenant = work.desired;
-        let can_enter = plan_of(tenant).is_some_and(|plan| services_for(GateJob::Enter, plan).all(|id| work.is_service_current(id)));
         let is_dormant = self.tasks().get(&tenant.intent.id).is_some_and(|task| task.progress.borrow().is_dormant);
         let may_restart = wish::may_restart(&self.balanced().corrected(tenant));
-        may_restart && can_enter && !is_dormant && !self.failed_updates().contains_key(&tenant.intent.id)
+        let first = plan_of(tenant).and_then(|plan| services_for(GateJob::Enter, plan).next());
+        let has_failed = self.failed_updates().contains_key(&tenant.intent.id);
+        may_restart && !is_dormant && !has_failed && first.is_some_and(|id| work.is_service_current(id))
     }
 
     pub(super) fn record_update(&self, tenant: &DesiredTenant, has_failed: bool) {
@@ -210,12 +212,15 @@ impl Gates {
 
     /// Holds and drains the requests of a tenant whose only pod will be restarted. `None` while the gate starts, and if the update has changed
     /// meanwhile: the caller asks again. If the gate has failed, nothing is held.
-    pub(super) async fn hold_for_restart(&self, tenant: &DesiredTenant) -> Option<Held> {
+    pub(super) async fn hold_for_restart(&self, work: &TenantWork<'_>) -> Option<Held> {
+        let tenant = work.desired;
+        let services = plan_of(tenant).into_iter().flat_map(|plan| &plan.services);
+        let changed = services.map(|service| service.id.clone()).filter(|id| !work.is_service_current(id)).collect();
         let (wish, progress) = {
             let mut tasks = self.tasks();
             let task = tasks.entry(tenant.intent.id).or_insert_with(|| self.start(tenant, None, false));
             let step = if task.progress.borrow().state == GateState::Starting { Restart::Enter } else { Restart::Hold };
-            task.wish.send_modify(|wish| wish.restart = Some((step, Instant::now())));
+            task.wish.send_modify(|wish| (wish.restart, wish.changed) = (Some((step, Instant::now())), changed));
             (step == Restart::Hold).then(|| (task.wish.clone(), task.progress.clone()))?
         };
         let (mut wish, held) = (wish.subscribe(), Held(wish));
@@ -230,10 +235,8 @@ impl Gates {
     fn start(&self, tenant: &DesiredTenant, restart: Option<Restart>, is_removed: bool) -> Running {
         let tenant = self.balanced().corrected(tenant);
         let restart = restart.filter(|_| wish::may_restart(&tenant)).map(|step| (step, Instant::now()));
-        let (wish, (sender, progress)) = (
-            watch::Sender::new(Wish { tenant, restart, stop: Stop::NotBegun }),
-            watch::channel(Progress { is_removed, ..Progress::default() }),
-        );
+        let (wish, (sender, progress)) =
+            (watch::Sender::new(Wish { restart, ..Wish::new(tenant) }), watch::channel(Progress { is_removed, ..Progress::default() }));
         let handle = tokio::spawn(
             Task::new(self.writer.clone(), self.shared.clone(), self.facts.clone(), self.key.subscribe(), wish.clone(), sender).run(),
         );

@@ -32,6 +32,8 @@ pub(super) struct Wish {
     pub(super) tenant: DesiredTenant,
     /// With the time at which a worker has last asked for it.
     pub(super) restart: Option<(Restart, Instant)>,
+    /// The Services whose pods or ports the restart's update changes. The gate has the new ones, so it cannot stand in for the old ones.
+    pub(super) changed: Vec<ObjectId>,
     pub(super) stop: Stop,
 }
 
@@ -44,12 +46,16 @@ pub(super) enum Stop {
 }
 
 impl Wish {
+    pub(super) fn new(tenant: DesiredTenant) -> Self {
+        Self { tenant, restart: None, changed: Vec::new(), stop: Stop::NotBegun }
+    }
+
     /// Replaces the tenant, and returns the earlier one. A hold outlasts its migration: an abort may end that before the tenant has started.
     pub(super) fn follow(&mut self, tenant: DesiredTenant) -> DesiredTenant {
         let before = std::mem::replace(&mut self.tenant, tenant);
         let holds = |tenant: &DesiredTenant| matches!(gate_job(&tenant.intent), Some(GateJob::Hold | GateJob::Release));
         if holds(&before) && !holds(&self.tenant) && may_restart(&self.tenant) && self.restart().is_none() {
-            self.restart = Some((Restart::Release, Instant::now()));
+            (self.restart, self.changed) = (Some((Restart::Release, Instant::now())), Vec::new());
         }
         before
     }
@@ -82,6 +88,12 @@ impl Wish {
         self.job().is_some_and(|(job, plan)| plan.hostname.is_some() && services_for(job, plan).next() != Some(&plan.services[0].id))
     }
 
+    /// The Services that should lead to the gate in its present job.
+    pub(super) fn services(&self) -> Vec<&ObjectId> {
+        let all = self.job().into_iter().flat_map(|(job, plan)| services_for(job, plan));
+        all.filter(|id| self.restart().is_none() || !self.changed.contains(id)).collect()
+    }
+
     /// `None` if the tenant should have no gate.
     pub(super) fn job(&self) -> Option<(GateJob<'_>, &GatePlan)> {
         let of_restart = self.restart().map(|step| match step {
@@ -99,7 +111,7 @@ pub(super) fn may_restart(tenant: &DesiredTenant) -> bool {
     tenant.intent.role == Role::Run && can_enter && matches!(gate_job(&tenant.intent), None | Some(GateJob::Enter | GateJob::Release))
 }
 
-/// The Services that should lead to the gate.
+/// The Services that a gate can take for a job.
 pub(super) fn services_for<'p>(job: GateJob<'_>, plan: &'p GatePlan) -> impl Iterator<Item = &'p ObjectId> + use<'p> {
     let runs_elsewhere = matches!(job, GateJob::Expect(_) | GateJob::Follow(_) | GateJob::Forward(_));
     plan.services.iter().filter(move |service| runs_elsewhere || !service.follows_slowly).map(|service| &service.id)
@@ -163,7 +175,7 @@ mod tests {
             ("gce", Role::Stopped, Stage::Soak, false),
             ("edge", Role::Run, Stage::PreCopy, false),
         ] {
-            let wish = Wish { tenant: web_tenant(class, role, Some(stage)), restart: None, stop: Stop::NotBegun };
+            let wish = Wish::new(web_tenant(class, role, Some(stage)));
             assert_eq!((wish.job().is_some(), wish.is_bypassed()), (true, expected), "{class} in {stage:?}");
         }
     }
@@ -182,7 +194,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_hold_outlasts_a_migration_that_ends_with_its_abort() {
         let after_end = |role, stage| {
-            let mut wish = Wish { tenant: tenant(role, Some(stage)), restart: None, stop: Stop::NotBegun };
+            let mut wish = Wish::new(tenant(role, Some(stage)));
             wish.follow(tenant(Role::Run, None));
             wish
         };

@@ -12,7 +12,7 @@ mod sharing;
 use std::sync::Arc;
 use std::time::Duration;
 
-use roadstead_class::{GatePlan, Manifest, Rendered};
+use roadstead_class::{GatePlan, Manifest, ObjectId, Rendered};
 use roadstead_core::model::Role;
 use roadstead_core::reconcile::GateJob;
 use roadstead_gate::{Call, Order, PortRules, Probe, Sleep, Status};
@@ -25,7 +25,7 @@ use self::partly_started::PartlyStarted;
 use super::control::Control;
 use super::objects::Start;
 use super::shared::SharedGate;
-use super::wish::{Progress, Restart, Wish, services_for};
+use super::wish::{Progress, Restart, Wish};
 use crate::interpreter::{ClusterFacts, Failed};
 use crate::kube::actions::{TenantWork, Writer};
 use crate::kube::errors;
@@ -166,14 +166,14 @@ impl Task {
             self.disconnect();
             return Ok(CALL_EVERY);
         }
-        let (job, gated) = (wish.job(), work.gated_services());
+        let (job, due, gated) = (wish.job(), wish.services(), work.gated_services());
         if let Some(((job, plan), quiet_time)) =
             job.zip(work.desired.intent.quiet_time()).filter(|_| work.desired.intent.role == Role::Absent)
         {
             let order = self.order_for(work, job, plan);
             return self.forward_while_used(work, plan, order, Duration::from_millis(quiet_time.0)).await;
         }
-        let is_in_path = job.is_some_and(|(job, plan)| services_for(job, plan).all(|id| gated.contains(id)));
+        let is_in_path = job.is_some() && due.iter().all(|id| gated.contains(id));
         let is_alone = !self.shared.read(|gate| gate.has_slices(work.desired.intent.id));
         let holds = job.is_some_and(|(job, _)| job == GateJob::Hold);
         if !holds || !is_in_path {
@@ -205,7 +205,7 @@ impl Task {
             if job == GateJob::Release && work.keeps_gate_ports() {
                 work.follow_with_origins(plan).await?;
             }
-            self.lead(work, job, plan, is_in_path && is_alone).await?;
+            self.lead(work, (job, plan), &due, is_in_path && is_alone).await?;
         }
         self.judge(work, self.gate.unreached.as_ref().map(|(_, why)| why.clone()).filter(|why| !why.is_empty()));
         Ok(match self.gate.call.as_ref().map(|call| &call.order) {
@@ -378,8 +378,14 @@ impl Task {
         Ok(())
     }
 
-    /// Leads the Services to the gate, or, while the tenant should run, away from a gate that has failed.
-    async fn lead(&mut self, work: &TenantWork<'_>, job: GateJob<'_>, plan: &GatePlan, is_in_path: bool) -> Result<(), Failed> {
+    /// Leads the `due` Services to the gate, or, while the tenant should run, away from a gate that has failed.
+    async fn lead(
+        &mut self,
+        work: &TenantWork<'_>,
+        (job, plan): (GateJob<'_>, &GatePlan),
+        due: &[&ObjectId],
+        is_in_path: bool,
+    ) -> Result<(), Failed> {
         let (tenant, runs) = (&work.desired.intent.name, work.desired.intent.should_run());
         let has_pod = work.has_gate_pod();
         // A sleeper has no pods to go back to.
@@ -387,7 +393,7 @@ impl Task {
         // Until the network knows the gate's pod, the gate would hold all requests, and the tenant's own pods would be refused.
         let is_cut_off = |status: Status| status.is_cut_off && gated.is_empty() && work.start(plan) > Start::Begun;
         let works = has_pod && (!runs || self.gate.answer.is_some_and(|(status, _)| !is_cut_off(status)) && self.gate.ends < MAX_ENDS);
-        for service in gated.iter().filter(|id| services_for(job, plan).all(|due| due != *id) || runs && !works && !waits) {
+        for service in gated.iter().filter(|id| !due.contains(id) || runs && !works && !waits) {
             warn!(%tenant, %service, "the gate cannot serve; requests go to the tenant's pods again");
             work.lead_to_tenant(service).await?;
         }
@@ -398,7 +404,7 @@ impl Task {
             }
             return Ok(());
         }
-        for service in services_for(job, plan).filter(|id| !gated.contains(id)) {
+        for service in due.iter().filter(|id| !gated.contains(id)) {
             work.lead_to_gate(service).await?;
             info!(%tenant, %service, "requests pass through the tenant's gate");
         }
