@@ -51,6 +51,11 @@ impl Task {
         Ok(TICKS[2])
     }
 
+    /// Whether the gate has left the path, and may still have requests.
+    pub(super) fn is_leaving(&self, work: &TenantWork<'_>) -> bool {
+        self.gate.left.is_some() && self.gate.stays.is_none() && work.live(&gate_deployment()).is_some()
+    }
+
     /// Whether a proxy of the entry may not know yet that the gate has left the path.
     fn may_still_get_requests(&mut self) -> bool {
         let left = *self.gate.left.get_or_insert_with(Instant::now);
@@ -110,7 +115,8 @@ impl Task {
         self.progress.send_if_modified(|progress| std::mem::take(&mut progress.is_removed));
         // The connections through this gate keep a tenant awake.
         self.gate.control.take_if(|_| work.desired.sleep().is_none());
-        if let Some(plan) = plan_of(work.desired).filter(|_| receives && work.can_have_gate()) {
+        // The shared gate uses the same origins, and finds the Services' old ports there when it leaves the path.
+        if let Some(plan) = plan_of(work.desired).filter(|_| receives && work.can_have_gate() && !work.is_gate_outdated()) {
             return self.put(work, &plan.objects, true).await.map(|()| TICKS[2]);
         }
         self.file(work).await?;

@@ -182,8 +182,7 @@ impl Task {
         let passes =
             |job| job == GateJob::Enter || job == GateJob::Release && self.gate.call.as_ref().is_some_and(|it| it.order == Order::Pass);
         // A gate that has left may lack a certificate that has arrived since its start. It is used again only to keep its connections.
-        let is_leaving = self.gate.left.is_some() && self.gate.stays.is_none() && work.live(&gate_deployment()).is_some()
-            || job.is_some_and(|(job, _)| passes(job)) && work.is_gate_outdated();
+        let is_leaving = self.is_leaving(work) || job.is_some_and(|(job, _)| passes(job)) && work.is_gate_outdated();
         let Some((job, plan)) = job.filter(|(job, _)| !is_leaving && (is_in_path || *job != GateJob::Release)) else {
             self.end_restart();
             return self.remove(work).await;

@@ -133,6 +133,8 @@ impl Task {
         }
         let prepared_at = match &self.sharing.prepared {
             Some((_, at)) => *at,
+            // The tenant's own gate may need the old ports of the origins for its last requests.
+            None if !is_dormant && led.is_empty() && self.is_leaving(work) => return Ok(false),
             None => {
                 self.prepare(work, plan, ports).await?;
                 self.follow_start(work, wish);
