@@ -57,6 +57,7 @@ fn spec(number: usize) -> TenantSpec {
         deletion_protection: false,
         deny_egress: false,
         sleep_after: None,
+        labels: Default::default(),
         spare: None,
         adoption: None,
         backup: None,

@@ -67,6 +67,8 @@ pub enum Fault {
     WaitForLaterPlans,
     /// A stopped tenant waits for a timeout although its last copy has an error that will not pass.
     WaitOutLastingError,
+    /// The usage of a tenant is not summed up when the tenant falls asleep or wakes.
+    ForgetSleepInUsage,
 }
 
 #[cfg(feature = "sabotage")]

@@ -4,6 +4,7 @@
 //! `UPDATE_GOLDEN=1`, the test writes the newest log and the digests again. If the digest of an old log changes, replicas of two versions
 //! would differ: find the cause.
 
+mod backends;
 mod capacity;
 mod owners;
 mod drains;
@@ -96,6 +97,7 @@ fn number(command: &Command) -> usize {
         Command::Backup(_) => 50,
         Command::Sleep(_) => 51,
         Command::Spare(_) => 52,
+        Command::Token(_) => 53,
     }
 }
 
@@ -205,6 +207,9 @@ fn write_log(level: FeatureLevel) -> Vec<(u64, Batch)> {
     }
     if level >= FeatureLevel::SLEEP {
         sleep::sleep_and_take_spares(&mut fleet);
+    }
+    if level >= FeatureLevel::BACKENDS {
+        backends::serve_a_backend(&mut fleet);
     }
     fleet.check();
     fleet.log
@@ -334,7 +339,7 @@ fn golden_logs_give_the_same_digest_also_after_a_snapshot_at_every_point() {
         let log = log_from_bytes(&std::fs::read(&path).expect("a golden log"));
         let commands: BTreeSet<usize> =
             log.iter().flat_map(|(_, batch)| &batch.commands).map(|envelope| number(&envelope.command)).collect();
-        let since = [(4, 1), (5, 2), (6, 1), (7, 1), (8, 1), (9, 13), (10, 5), (12, 4), (17, 1), (19, 1), (24, 2)]
+        let since = [(4, 1), (5, 2), (6, 1), (7, 1), (8, 1), (9, 13), (10, 5), (12, 4), (17, 1), (19, 1), (24, 2), (26, 1)]
             .into_iter()
             .filter(|(since, _)| level >= *since);
         let known = COMMANDS + since.map(|(_, commands)| commands).sum::<usize>();

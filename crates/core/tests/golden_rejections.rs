@@ -329,6 +329,7 @@ fn variant(rejection: &Rejection) -> u8 {
         Rejection::InUse { .. } => 10,
         Rejection::Fenced { .. } => 11,
         Rejection::Broken { .. } => 12,
+        Rejection::RequestKeysFull { .. } => unreachable!("this log has no keys; the log of level 26 has this rejection"),
     }
 }
 

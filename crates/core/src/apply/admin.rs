@@ -22,6 +22,7 @@ impl Applier<'_> {
 
     pub(super) fn raise_level(&mut self, level: FeatureLevel) -> CommandResult {
         self.state.level = self.state.level.max(level);
+        self.state.begin_usage();
         Ok(self.done())
     }
 
@@ -38,6 +39,8 @@ impl Applier<'_> {
         self.abandon_spares();
         // A token may be used only once, and any of these tokens may have been used since the backup.
         self.state.records.join_tokens = Default::default();
+        // Any of these tokens may have been revoked since the backup.
+        self.state.records.tokens = Default::default();
         // Operators gave these approvals before the restore. The tenants may be in another state now.
         self.state.records.removal_approvals = Default::default();
         // These sightings come from reports after an earlier restore, so they are outdated.

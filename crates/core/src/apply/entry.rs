@@ -25,6 +25,7 @@ pub fn apply(state: &mut State, index: u64, batch: &Batch) -> Applied {
         let outcomes = batch.commands.iter().map(|_| Outcome::Rejected(Rejection::Broken { what: what.clone() })).collect();
         return Applied { revision: state.revision, outcomes, changes: Vec::new(), alarms };
     }
+    let (incarnation, last_time) = (state.incarnation(), state.time);
     state.revision.index = index;
     state.time = state.time.max(batch.time);
     let mut applier = Applier { state, principal: None, changes: Vec::with_capacity(batch.commands.len()), alarms };
@@ -35,6 +36,11 @@ pub fn apply(state: &mut State, index: u64, batch: &Batch) -> Applied {
     let Applier { changes, alarms, .. } = applier;
     let policy = state.policy().clone();
     state.requests.trim(batch.commands.len(), state.time, policy.spec.request_window, policy.spec.max_requests);
+    state.expire_request_keys(batch.commands.len());
+    state.expire_usage(batch.commands.len());
+    if state.incarnation() != incarnation {
+        state.mark_usage_incomplete(last_time);
+    }
     Applied { revision: state.revision, outcomes, changes, alarms }
 }
 
@@ -51,8 +57,7 @@ impl<'a> Applier<'a> {
         }
         let outcome = self.outcome(&envelope.command);
         if !matches!(outcome, Outcome::Rejected(Rejection::Stale)) {
-            let number = self.state.principals.enter(&envelope.principal);
-            self.state.requests.remember(retry, number, &outcome);
+            self.state.remember_answer(&envelope.principal, retry, &outcome);
         }
         outcome
     }
@@ -119,6 +124,7 @@ impl<'a> Applier<'a> {
             Command::Backup(command) => self.backup(command),
             Command::Sleep(command) => self.sleep(command),
             Command::Spare(command) => self.spare(command),
+            Command::Token(command) => self.change_token(command),
             Command::Secret(command) => self.secret(command),
             Command::AllowRemovals { cluster, tenants } => self.allow_removals(cluster, tenants),
             Command::ReportDetails(found) => self.report_details(found),
@@ -210,6 +216,7 @@ fn needs_reports_of_all_clusters(command: &Command) -> bool {
         | Command::DrainCluster { .. }
         | Command::Drain(_)
         | Command::Sleep(_)
+        | Command::Token(_)
         | Command::PutPricedPool { .. }
         | Command::PutWholePolicy { .. } => false,
     }

@@ -6,7 +6,9 @@ use super::Change;
 use super::applier::{Applier, CommandResult};
 use crate::model::migration::OldCopy;
 use crate::model::spare::Retired;
-use crate::model::{ClassVersion, Done, EgressPrice, Kind, Name, Policy, Pool, PutPolicy, PutPool, Revision, expect, in_use, not_found};
+use crate::model::{
+    ClassVersion, Done, EgressPrice, Kind, Name, Policy, PolicySpec, Pool, PutPolicy, PutPool, Revision, expect, in_use, not_found,
+};
 use crate::rules::{check_class_version, check_no_orders, check_policy, check_pool, rollout, spare};
 
 impl Applier<'_> {
@@ -103,9 +105,10 @@ impl Applier<'_> {
         check_policy(self.state, request)?;
         let (PutPolicy { spec, moves, plans, expected }, before) = (request, self.state.policy());
         expect(expected, before.changed, Kind::Policy, "default")?;
+        let spec = PolicySpec { usage_months: spec.usage_months.or(before.spec.usage_months), ..spec.clone() };
         let has_same_sections =
             moves.is_none_or(|moves| moves == self.state.move_policy()) && plans.is_none_or(|plans| plans == self.state.plan_policy());
-        if before.spec == *spec && has_same_sections {
+        if before.spec == spec && has_same_sections {
             return Ok(Done::Changed { revision: before.changed });
         }
         if let Some(moves) = moves {
@@ -114,7 +117,7 @@ impl Applier<'_> {
         if let Some(plans) = plans {
             self.state.records.plan_policy.insert((), plans.clone());
         }
-        let after = Arc::new(Policy { spec: spec.clone(), changed: self.revision() });
+        let after = Arc::new(Policy { spec, changed: self.revision() });
         self.state.set_policy(after.clone());
         let (all_moves, all_plans) = (Arc::new(self.state.move_policy().clone()), Arc::new(self.state.plan_policy().clone()));
         self.changes.push(Change::Policy { after, moves: all_moves, plans: all_plans });

@@ -17,7 +17,7 @@
 //!   and bills, after each entry).
 //! - Backups of tenants: `backup`, `kept_backups` (their lives), `from_backup` (restores), `lost_places` (failovers), `clone`, `rollout_backups`.
 //! - Idle tenants and tenants without a customer: `sleep`, `spare`.
-//! - The service: `admin` (expiry, levels, incarnations), `removals` (approvals).
+//! - The service: `admin` (expiry, levels, incarnations), `removals` (approvals), `token` (of the portal).
 
 mod applied;
 mod applier;
@@ -64,6 +64,7 @@ mod capacity;
 mod bookkeeping;
 mod admin;
 mod removals;
+mod token;
 
 pub use applied::{Applied, Change};
 pub use entry::{apply, supported};

@@ -65,7 +65,8 @@ impl Applier<'_> {
         // Forgetting the tenant's cluster removed the deadline. Ignore the deadline if the caller's document still contains it.
         let has_ended = tenant.waits_again() && self.state.level() >= FeatureLevel::DEADLINE_ENDS_WITH_PLACEMENT;
         let (adoption, spare) = (tenant.spec.adoption.clone(), tenant.spec.spare.clone());
-        let spec = &TenantSpec { deadline: spec.deadline.filter(|_| !has_ended), adoption, spare, ..spec.clone() };
+        let labels = spec.labels.applied_to(&tenant.spec.labels);
+        let spec = &TenantSpec { deadline: spec.deadline.filter(|_| !has_ended), adoption, spare, labels, ..spec.clone() };
         if tenant.spec == *spec {
             return Ok(Done::Changed { revision: tenant.changed });
         }

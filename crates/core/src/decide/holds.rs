@@ -111,6 +111,7 @@ impl WorkingCopy {
                 | Command::Secret(_)
                 | Command::Backup(_)
                 | Command::Sleep(_)
+                | Command::Token(_)
                 | Command::AllowRemovals { .. }
                 | Command::ReportDetails(_)
                 | Command::ReportGrowth(_)

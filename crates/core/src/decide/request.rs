@@ -12,6 +12,7 @@ use crate::model::plan::{PlanCommand, PlanControl, PlanRequest};
 use crate::model::secret::SecretCommand;
 use crate::model::shared_storage::StorageAsk;
 use crate::model::sleep::SleepCommand;
+use crate::model::token::TokenCommand;
 use crate::model::{
     Ask, ClusterId, Command, Desired, DrainRequest, FeatureLevel, Incarnation, Kind, Millis, MoveRequest, Name, Phase, Placement, PodSize,
     PutPolicy, PutPool, Rejection, Request, Requests, Resources, Revision, ShardId, Share, SpareCommand, Tenant, TenantSpec, Timestamp,
@@ -104,6 +105,11 @@ impl WorkingCopy {
             Ask::ExchangeToken(exchange) => return exchange_token(state, exchange, now),
             Ask::Backup(command) => return backup(state, command),
             Ask::Sleep(command) => return sleep(state, command),
+            Ask::Token(command) => {
+                let TokenCommand::V1(change) = &**command;
+                rules::token::check_change(state, change)?;
+                Command::Token(command.clone())
+            }
             Ask::Secret(command) => return secret(state, command),
             Ask::AllowRemovals { cluster, count } => allow_removals(state, cluster, *count)?,
             Ask::Report(report) => return reports::report(state, report),
@@ -236,7 +242,8 @@ impl WorkingCopy {
         if spec.constraints.terms().next().is_some() {
             Arc::make_mut(&mut spec.constraints).keep_targets_of(&tenant.spec.constraints);
         }
-        if tenant.spec == *spec {
+        // The command keeps the labels as requested, so that an update without labels does not undo a change that is in flight.
+        if tenant.spec == (TenantSpec { labels: spec.labels.applied_to(&tenant.spec.labels), ..TenantSpec::clone(&spec) }) {
             return Ok(Decision::unchanged(tenant.changed));
         }
         if matches!(tenant.phase, Phase::Pending { .. }) && !tenant.waits_again() {
@@ -300,6 +307,7 @@ impl WorkingCopy {
     /// The rejection, if the request is rejected without a log entry.
     pub fn decide(&mut self, state: &State, request: &Request, now: Timestamp) -> Result<Decision, Rejection> {
         if let Some(retry) = &request.retry {
+            rules::check_level(state, FeatureLevel::BACKENDS, "request_id", retry.id.is_key())?;
             match state.check_request(&request.principal, retry, now) {
                 Verdict::New => {}
                 verdict => return Ok(Decision::Answer(verdict.outcome(state.policy().spec.request_window))),
@@ -372,6 +380,7 @@ fn needs_reports_of_all_clusters(ask: &Ask) -> bool {
         | Ask::DrainCluster { .. }
         | Ask::Drain(_)
         | Ask::Sleep(_)
+        | Ask::Token(_)
         | Ask::Capacity(_)
         | Ask::PutPricedPool { .. }
         | Ask::PutWholePolicy { .. } => false,

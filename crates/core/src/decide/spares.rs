@@ -153,6 +153,7 @@ fn spec_of_spare(state: &State, stock: &Stock, position: u32) -> TenantSpec {
         backup: None,
         deny_egress: false,
         sleep_after: Some(Millis(0)),
+        labels: Default::default(),
         spare: Some(Spare { first_name: name, is_taken: false }),
     }
 }

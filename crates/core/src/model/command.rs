@@ -277,6 +277,8 @@ pub enum Command {
     /// This command and the next require [`FeatureLevel::SLEEP`].
     Sleep(super::sleep::SleepCommand),
     Spare(SpareCommand),
+    /// Requires [`super::FeatureLevel::BACKENDS`].
+    Token(Box<super::token::TokenCommand>),
 }
 
 /// A command about spares.

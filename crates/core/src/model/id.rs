@@ -229,11 +229,26 @@ impl fmt::Display for Revision {
     }
 }
 
-/// A caller's id for one request: a UUIDv7, whose upper 48 bits are milliseconds since 1970.
+/// A caller's id for one request: a UUIDv7, whose upper 48 bits are milliseconds since 1970, or the hash of a caller's own key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct RequestId(pub u128);
 
 impl RequestId {
+    /// The upper bits of every key. In a UUIDv7, they would be a time after the year 10000, which no release has accepted.
+    const KEY: u128 = 0xffff << 112;
+
+    /// The id for a caller's own key, from a hash of the key. Requires [`super::FeatureLevel::BACKENDS`].
+    #[must_use]
+    pub fn of_key(hash: u128) -> Self {
+        Self(hash | Self::KEY)
+    }
+
+    /// Whether the id stands for a caller's own key, and so contains no time.
+    #[must_use]
+    pub fn is_key(self) -> bool {
+        self.0 >= Self::KEY
+    }
+
     /// When the caller created the id, in milliseconds since 1970.
     #[must_use]
     pub fn unix_ms(self) -> u64 {

@@ -219,9 +219,13 @@ impl FeatureLevel {
 
     /// A notice about the orphan of a failover becomes an event of its tenant. The orphan is also stopped after its tenant was purged.
     pub const REPORTED_ORPHANS: Self = Self(25);
+
+    /// What providers' backends need: tenants have labels, their usage is summed, the portal has tokens, and a request id may be a
+    /// caller's own key.
+    pub const BACKENDS: Self = Self(26);
 }
 
 /// The level of the first release.
 pub const FIRST_LEVEL: FeatureLevel = FeatureLevel(1);
 /// The highest level that this version understands.
-pub const SUPPORTED_LEVEL: FeatureLevel = FeatureLevel(25);
+pub const SUPPORTED_LEVEL: FeatureLevel = FeatureLevel(26);

@@ -22,6 +22,7 @@ mod policy;
 mod observed;
 mod sentences;
 mod adoption;
+mod labels;
 mod tenant_spec;
 mod occupancy;
 mod tenant;
@@ -56,6 +57,8 @@ pub mod secret;
 pub mod backup;
 pub mod sleep;
 pub mod spare;
+pub mod usage;
+pub mod token;
 
 pub use adoption::{Adoption, AdoptionControl};
 pub use class::{ClassVersion, MAX_TEMPLATE_BYTES, MAX_VERSION_LEN, TENANT_NAME, VolumeSpec};
@@ -75,6 +78,7 @@ pub use id::{
     ClusterId, Epoch, Incarnation, MAX_NAME_LEN, MAX_OWNER_LEN, Name, NameError, NotAUid, Owner, Principal, RequestId, Revision, ShardId,
     TenantId, VolumeUid, leader_principal,
 };
+pub use labels::{Labels, MAX_TENANT_LABELS};
 pub use level::{FIRST_LEVEL, FeatureLevel, SUPPORTED_LEVEL};
 pub use observed::{
     ClusterDetails, ClusterInfo, Enforced, Growth, GrowthGroup, KnownDetails, MAX_DETAIL_BYTES, MAX_DETAILS, MAX_TROUBLE_BYTES,
@@ -101,6 +105,7 @@ pub use window::{DAY_MINUTES, MAX_OFFSETS, MAX_ZONE_BYTES, Window};
 
 pub(crate) use newest::{DrainAction, DrainRequest, MoveRequest, PutPolicy, PutPool};
 pub(crate) use outcome::{check_bytes, expect, in_use, invalid, not_found};
+pub(crate) use request::KeyedAnswer;
 pub(crate) use resources::amount;
 pub(crate) use restore::{AwaitedOrders, ClaimedVolumes, DataClaim, Sighting};
 pub(crate) use sentences::{

@@ -155,6 +155,14 @@ pub enum Rejection {
         /// The invariant.
         what: String,
     },
+    /// The table of callers' own keys is full. Requires [`super::FeatureLevel::BACKENDS`].
+    #[error(
+        "the service remembers {max} keys already, which is the limit of the policy (maxRequests); wait, or use a UUIDv7 as request id"
+    )]
+    RequestKeysFull {
+        /// The maximum number of keys.
+        max: u32,
+    },
 }
 
 impl Rejection {
@@ -192,6 +200,8 @@ pub enum Kind {
     /// A maintenance window.
     Window,
     BackupStore,
+    /// A token of the portal.
+    Token,
 }
 
 impl fmt::Display for Kind {
@@ -206,6 +216,7 @@ impl fmt::Display for Kind {
             Self::BackupStore => "backup store",
             Self::Plan => "plan",
             Self::Window => "maintenance window",
+            Self::Token => "token",
         })
     }
 }

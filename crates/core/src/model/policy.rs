@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 
 use super::grown::Grown;
-use super::{Millis, Owner, RESOURCE_COUNT, Resources, Revision, Window};
+use super::{Millis, Owner, RESOURCE_COUNT, Resources, Revision, Shape, Window};
 
 /// Limits for the tenants of one owner. `None` means unlimited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,7 +26,8 @@ impl Quota {
 }
 
 /// The policy as an operator declares it: one document, named `default`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(from = "StoredPolicy")]
 pub struct PolicySpec {
     /// The quota of owners without an entry in `quotas`.
     pub default_quota: Quota,
@@ -41,6 +42,32 @@ pub struct PolicySpec {
     pub request_window: Millis,
     /// The maximum number of request ids that are remembered.
     pub max_requests: u32,
+    /// For how many months after its end the usage of a month is kept. `None` in a request keeps the present number, which is
+    /// [`super::usage::DEFAULT_MONTHS`] at first. Requires [`super::FeatureLevel::BACKENDS`].
+    pub usage_months: Option<u16>,
+}
+
+/// The fields of a [`PolicySpec`] in the order of their encoding. The default quota's number of tenants carries the later fields.
+type StoredPolicy =
+    (Grown<u32, Option<(Shape, u16)>>, [Option<u64>; RESOURCE_COUNT], BTreeMap<Owner, Quota>, u32, u32, Millis, Millis, u32);
+
+impl From<StoredPolicy> for PolicySpec {
+    fn from(stored: StoredPolicy) -> Self {
+        let (grown, resources, quotas, max_pending, pending_tries_per_batch, silent_after, request_window, max_requests) = stored;
+        let (tenants, later) = grown.split();
+        let (default_quota, usage_months) = (Quota { tenants, resources }, later.map(|(Shape::V1, months)| months));
+        Self { default_quota, quotas, max_pending, pending_tries_per_batch, silent_after, request_window, max_requests, usage_months }
+    }
+}
+
+impl Serialize for PolicySpec {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Self { default_quota, quotas, max_pending, pending_tries_per_batch, silent_after, request_window, max_requests, usage_months } =
+            self;
+        let grown = Grown::of(default_quota.tenants, usage_months.map(|months| (Shape::V1, months)));
+        (grown, default_quota.resources, quotas, max_pending, pending_tries_per_batch, silent_after, request_window, max_requests)
+            .serialize(serializer)
+    }
 }
 
 impl Default for PolicySpec {
@@ -53,6 +80,7 @@ impl Default for PolicySpec {
             silent_after: Millis::from_secs(60),
             request_window: Millis::from_secs(3600),
             max_requests: 4_000_000,
+            usage_months: None,
         }
     }
 }

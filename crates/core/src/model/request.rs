@@ -19,7 +19,7 @@ use super::shared_storage::StorageAsk;
 use super::static_volumes::VolumesReport;
 use super::{
     ClassVersion, ClusterId, ClusterSpec, DetailsReport, EgressPrice, EntryReport, GrowthReport, Incarnation, Millis, MovePolicy, Name,
-    Observation, PolicySpec, PoolSpec, Principal, Report, RequestId, Revision, ShardId, TenantId, TenantSpec,
+    Observation, Outcome, PolicySpec, PoolSpec, Principal, Report, RequestId, Revision, ShardId, TenantId, TenantSpec, Timestamp,
 };
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,6 +39,12 @@ pub struct Retry {
     pub id: RequestId,
     /// The first 8 bytes of a hash of the request's body. A request with the same id and another fingerprint is rejected.
     pub fingerprint: u64,
+}
+
+/// The first answer to a request whose id is a caller's own key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum KeyedAnswer {
+    V1 { first_used: Timestamp, fingerprint: u64, outcome: Outcome },
 }
 
 /// What is requested.
@@ -245,6 +251,8 @@ pub enum Ask {
     Backup(Box<super::backup::BackupCommand>),
     /// Requires [`super::FeatureLevel::SLEEP`].
     Sleep(super::sleep::SleepCommand),
+    /// Requires [`super::FeatureLevel::BACKENDS`].
+    Token(Box<super::token::TokenCommand>),
 }
 
 /// A request about a roll-out.

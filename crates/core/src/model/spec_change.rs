@@ -36,6 +36,8 @@ pub enum SpecChange {
     Deadline,
     /// The tenant's own idle time changed. Requires [`super::FeatureLevel::SLEEP`].
     Sleep,
+    /// The labels changed. Requires [`super::FeatureLevel::BACKENDS`].
+    Labels,
 }
 
 impl SpecChange {
@@ -52,6 +54,7 @@ impl SpecChange {
             (old.deletion_protection != new.deletion_protection, Self::DeletionProtection(new.deletion_protection)),
             (old.deadline != new.deadline, Self::Deadline),
             (old.sleep_after != new.sleep_after, Self::Sleep),
+            (old.labels != new.labels, Self::Labels),
         ];
         let mut changes: Vec<Self> = fields.into_iter().filter_map(|(differs, change)| differs.then_some(change)).collect();
         let detached = old_volumes.iter().filter(|volume| new_volumes.iter().all(|other| other.name != volume.name));
@@ -85,6 +88,7 @@ impl SpecChange {
             Self::DeletionProtection(is_on) => format!("deletion protection switched {}", if *is_on { "on" } else { "off" }),
             Self::Deadline => "deadline changed".to_owned(),
             Self::Sleep => "idle time before sleep changed".to_owned(),
+            Self::Labels => "labels changed".to_owned(),
         }
     }
 }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize, Serializer};
 use super::backup::BackupPolicy;
 use super::grown::Grown;
 use super::spare::Spare;
-use super::{Adoption, AffinityTarget, Bytes, Constraints, Millis, Name, Owner, Requests, Timestamp, VolumeSpec};
+use super::{Adoption, AffinityTarget, Bytes, Constraints, Labels, Millis, Name, Owner, Requests, Timestamp, VolumeSpec};
 
 /// The maximum length of a tenant's `values`, in bytes.
 pub const MAX_VALUES_BYTES: usize = 16 << 10;
@@ -72,13 +72,14 @@ pub struct TenantSpec {
     pub sleep_after: Option<Millis>,
     /// Set by the service if the tenant is a spare, or began as one. Callers cannot change it.
     pub spare: Option<Spare>,
+    pub labels: Labels,
 }
 
 /// The deadline, and the fields that were added later.
 pub(crate) type GrownDeadline = Grown<Timestamp, Grown<Box<Adoption>, Grown<Box<BackupPolicy>, GrownFlag>>>;
 
 /// `deny_egress`, whose bytes are those of an `Option<()>`, and the fields that were added later.
-type GrownFlag = Grown<(), Grown<Millis, Option<Spare>>>;
+type GrownFlag = Grown<(), Grown<Millis, Grown<Spare, Labels>>>;
 
 /// The fields of a [`TenantSpec`] in the order of their encoding.
 type StoredSpec =
@@ -92,7 +93,8 @@ impl From<StoredSpec> for TenantSpec {
         let (adoption, latest) = later.split();
         let (backup, flag) = latest.split();
         let (deny_egress, sleep) = flag.split();
-        let (sleep_after, spare) = sleep.split();
+        let (sleep_after, rest) = sleep.split();
+        let (spare, labels) = rest.split();
         Self {
             name,
             owner,
@@ -112,6 +114,7 @@ impl From<StoredSpec> for TenantSpec {
             deny_egress: deny_egress.is_some(),
             sleep_after,
             spare,
+            labels,
         }
     }
 }
@@ -119,7 +122,8 @@ impl From<StoredSpec> for TenantSpec {
 impl Serialize for TenantSpec {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let first = (&self.name, &self.owner, &self.class, &self.version, &self.values, &self.hostnames, &self.volumes);
-        let flag = Grown::of(self.deny_egress.then_some(()), Grown::of(self.sleep_after, self.spare.as_ref()));
+        let sleep = Grown::of(self.sleep_after, Grown::of(self.spare.as_ref(), self.labels.clone()));
+        let flag = Grown::of(self.deny_egress.then_some(()), sleep);
         let grown = Grown::of(self.deadline, Grown::of(self.adoption.as_ref(), Grown::of(self.backup.as_ref(), flag)));
         (first, (self.desired, self.priority, self.deletion_protection, grown, &self.constraints, self.requests)).serialize(serializer)
     }

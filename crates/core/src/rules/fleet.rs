@@ -1,5 +1,7 @@
 //! Checks of class versions and of the policy.
 
+use super::level::check_level;
+use crate::model::usage::MAX_MONTHS;
 use crate::model::{
     ClassVersion, FeatureLevel, MAX_QUANTITY, MAX_TEMPLATE_BYTES, MAX_VERSION_LEN, Millis, MovePolicy, MovesAtOnce, PodSize, PutPolicy,
     Rejection, invalid,
@@ -24,6 +26,10 @@ pub(crate) fn check_policy(state: &State, PutPolicy { spec, moves, plans, .. }: 
     }
     if spec.pending_tries_per_batch == 0 {
         return Err(invalid("spec.pending_tries_per_batch", "must be at least 1"));
+    }
+    check_level(state, FeatureLevel::BACKENDS, "spec.usage_months", spec.usage_months.is_some())?;
+    if spec.usage_months.is_some_and(|months| !(1..=MAX_MONTHS).contains(&months)) {
+        return Err(invalid("spec.usage_months", format!("must be from 1 to {MAX_MONTHS}")));
     }
     moves.map_or(Ok(()), |moves| check_move_policy(state, moves))?;
     if plans.is_some_and(|plans| plans.moves_per_owner == 0) {

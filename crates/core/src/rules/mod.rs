@@ -8,6 +8,7 @@
 //! about a single move is in [`migration`].
 
 pub mod conflict;
+mod level;
 mod resolve;
 mod quota;
 mod tenant;
@@ -35,8 +36,8 @@ pub mod routes;
 pub mod secret;
 pub mod backup;
 pub mod sleep;
-mod sleep_level;
 pub mod spare;
+pub(crate) mod token;
 mod backup_policy;
 
 pub(crate) use backup_policy::{check_backup_policy, check_backups_supported, check_recovery_supported};
@@ -44,6 +45,7 @@ pub mod intent;
 mod orphans;
 mod static_volumes;
 
+pub use level::check_level;
 pub use orphans::orphan_named;
 pub use quota::quota_reason;
 pub use refusing_rules::name_refusing_rules;

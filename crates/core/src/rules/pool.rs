@@ -48,7 +48,7 @@ pub(crate) fn check_pool(state: &State, PutPool { spec, egress, cloud, .. }: Put
     if !(1..=FULL_SHARE).contains(&spec.sleep_share) {
         return Err(invalid("spec.sleep_share", format!("must be from 1 to {FULL_SHARE}")));
     }
-    super::sleep_level::check_supported(state, "spec.sleep_share", spec.sleep_share != FULL_SHARE)?;
+    super::level::check_level(state, FeatureLevel::SLEEP, "spec.sleep_share", spec.sleep_share != FULL_SHARE)?;
     for cluster in state.clusters().filter(|cluster| cluster.spec.pool == spec.name) {
         check_share(state, cluster, spec.sleep_share, "spec.sleep_share")?;
     }

@@ -1,5 +1,6 @@
 //! Computes a tenant's resource requests from its class, and checks the tenant's spec as far as this is possible without other tenants.
 
+use super::level::check_level;
 use crate::model::{
     ClassVersion, Constraints, FeatureLevel, Kind, MAX_HOSTNAMES, MAX_QUANTITY, MAX_VALUES_BYTES, Name, Operator, Preference,
     PreferenceTerm, Rejection, Requests, Requirement, TENANT_NAME, TenantSpec, invalid, limits, not_found,
@@ -32,7 +33,8 @@ pub fn resolve(state: &State, spec: &mut TenantSpec) -> Result<(), Rejection> {
     check_constraints(&spec.constraints)?;
     check_names(state, class, spec)?;
     super::check_recovery_supported(state, "spec.deny_egress", spec.deny_egress)?;
-    super::sleep_level::check_supported(state, "spec.sleep", spec.sleep_after.is_some())?;
+    check_level(state, FeatureLevel::SLEEP, "spec.sleep", spec.sleep_after.is_some())?;
+    check_level(state, FeatureLevel::BACKENDS, "spec.labels", spec.labels.is_given())?;
     super::check_backup_policy(state, spec.backup.as_deref().or(state.kept_policy(spec)).or(class.backup.as_ref()), Some(spec))?;
     spec.requests = requests_of(class, spec)?;
     Ok(())

@@ -2,8 +2,8 @@
 
 use super::conflict::{Operation, check_free};
 use super::find_tenant;
+use super::level::check_level;
 use super::rollout::is_kept_awake;
-use super::sleep_level::check_supported;
 use crate::model::sleep::{Activity, FULL_SHARE, MAX_REPORTED, Order, SeenSleep, ShareAdvice, SleepIntent};
 use crate::model::{ClusterId, FeatureLevel, Kind, Name, Rejection, Resource, Role, Tenant, amount, in_use, invalid, place_in};
 use crate::state::State;
@@ -47,7 +47,7 @@ fn has_lost_idle_time(state: &State, tenant: &Tenant) -> bool {
 
 /// Checks an order, and returns its tenant. A tenant without a record is awake, so an order to wake it has no effect.
 pub(crate) fn check_order(state: &State, name: &Name, order: Order) -> Result<Tenant, Rejection> {
-    check_supported(state, "sleep", true)?;
+    check_level(state, FeatureLevel::SLEEP, "sleep", true)?;
     let tenant = find_tenant(state, name)?;
     check_free(state, &tenant, Operation::Wake)?;
     if order == Order::Wake || state.sleep_of(tenant.id).is_some() {

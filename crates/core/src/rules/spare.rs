@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::group::refusal_beside_moves;
+use super::level::check_level;
 use super::rollout::{has_failed, has_trouble};
-use super::sleep_level::check_supported;
 use crate::ledger::{Ledger, Refusal, Residents};
 use crate::model::spare::{MAX_SPARES, Per, Stock};
 use crate::model::{
-    Binding, ClassVersion, Cluster, ClusterState, Desired, Millis, Name, Phase, PoolKind, Rejection, TENANT_NAME, Tenant, TenantSpec,
-    Timestamp, invalid, places,
+    Binding, ClassVersion, Cluster, ClusterState, Desired, FeatureLevel, Millis, Name, Phase, PoolKind, Rejection, TENANT_NAME, Tenant,
+    TenantSpec, Timestamp, invalid, places,
 };
 use crate::state::State;
 
@@ -19,7 +19,7 @@ const PURGE_WITHIN: Millis = Millis::from_secs(120);
 
 pub(crate) fn check_class(state: &State, class: &ClassVersion) -> Result<(), Rejection> {
     let Some(spares) = class.spares else { return Ok(()) };
-    check_supported(state, "spec.spares", true)?;
+    check_level(state, FeatureLevel::SLEEP, "spec.spares", true)?;
     if spares.count > MAX_SPARES {
         return Err(invalid("spec.spares", format!("must be at most {MAX_SPARES}")));
     }

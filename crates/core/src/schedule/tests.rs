@@ -98,6 +98,7 @@ fn spec(number: usize, owner_number: u8, cpu: u64, constraints: Constraints) -> 
         deletion_protection: false,
         deny_egress: false,
         sleep_after: None,
+        labels: Default::default(),
         spare: None,
         adoption: None,
         backup: None,

@@ -145,6 +145,7 @@ mod tests {
                 deletion_protection: true,
                 deny_egress: false,
                 sleep_after: None,
+                labels: Default::default(),
                 spare: None,
                 adoption: None,
                 backup: None,

@@ -6,8 +6,10 @@
 //! Modules in reading order:
 //!
 //! - Stored data: `store`, `tenants`, `history`, `by_hostname` and `packed` (tenants and their indexes), `facts` (reading parts of a packed
-//!   tenant), `fleet` (clusters and pools), `classes`, `records` (small maps), `requests` (request ids), `principals`, `sleeper_sums`.
-//! - Queries of other modules and crates: `read`, `rollouts`, `plans`, `groups`, `secrets`, `backups`, `families`, `sleep`, `capacity`.
+//!   tenant), `fleet` (clusters and pools), `classes`, `records` (small maps), `requests` and `request_keys` (request ids),
+//!   `principals`, `sleeper_sums`, `usage`.
+//! - Queries of other modules and crates: `read`, `rollouts`, `plans`, `groups`, `secrets`, `backups`, `families`, `sleep`, `capacity`,
+//!   `tokens`.
 //! - The whole state: `snapshot`, `build` (from a snapshot), `restore` (from a backup), `check` (invariants).
 //! - The types of the maps: `digest`, `digest_map`, `record_map`, `sorted`.
 
@@ -21,6 +23,7 @@ mod fleet;
 mod classes;
 mod records;
 mod requests;
+mod request_keys;
 mod principals;
 mod read;
 mod rollouts;
@@ -32,6 +35,8 @@ mod families;
 mod sleep;
 mod sleeper_sums;
 mod capacity;
+mod usage;
+mod tokens;
 mod snapshot;
 mod build;
 mod restore;

@@ -46,7 +46,7 @@ impl State {
         match self.check_request(principal, retry, self.time) {
             // An id that seems too new is not rejected here: this state's time may be hours old if nothing has changed. The leader compares
             // the id with the present time.
-            Verdict::New | Verdict::TooNew => None,
+            Verdict::New | Verdict::TooNew | Verdict::Full(_) => None,
             verdict => Some(verdict.outcome(self.policy.spec.request_window)),
         }
     }
@@ -54,6 +54,9 @@ impl State {
     /// Looks up a request id at the replicated time `now`.
     pub(crate) fn check_request(&self, principal: &Principal, retry: &Retry, now: Timestamp) -> Verdict {
         let number = self.principals.number(principal);
+        if self.is_own_key(retry) {
+            return self.check_key(number, retry, now);
+        }
         match self.requests.check(retry, number, now, self.policy.spec.request_window) {
             // Replicated time stops while no replica runs, so `now` may lag. The API refuses ids that are ahead of the wall-clock time.
             Verdict::TooNew if self.level >= FeatureLevel::REQUEST_IDS_AHEAD => Verdict::New,
@@ -114,6 +117,11 @@ impl State {
     #[must_use]
     pub fn tenant_with_hostname(&self, hostname: &str, except: Option<&Owner>) -> Option<Tenant> {
         self.tenants.with_hostname(hostname, except).next()
+    }
+
+    /// The tenants that list a hostname, in no fixed order.
+    pub fn tenants_with_hostname<'a>(&'a self, hostname: &'a str) -> impl Iterator<Item = Tenant> + 'a {
+        self.tenants.with_hostname(hostname, None)
     }
 
     /// Waiting tenants, in the order in which the leader tries to place them.

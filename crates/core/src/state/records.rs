@@ -5,12 +5,13 @@
 
 use super::digest::{self, Tag};
 use super::digest_map::Digested;
+use super::history::PrincipalNumber;
 use super::record_map::{AnyMap, Record, RecordMap};
 use crate::codec::{self, CodecError};
 use crate::model::approval::RemovalApproval;
 use crate::model::backup::{Backups, DataUid, Family, Kept, LeftRepository, LostPlace, Misdated, PurgedOrphans, Store};
 use crate::model::capacity::{
-    Account, BilledCurrency, Cloud, DemandHour, FillHistory, Forecast, Hour, Order, OrderNumber, RoomAtHome, Segment,
+    Account, BilledCurrency, Cloud, DemandHour, FillHistory, Forecast, Hour, Month, Order, OrderNumber, RoomAtHome, Segment,
 };
 use crate::model::drain::DrainSettings;
 use crate::model::group::MoveGroup;
@@ -26,9 +27,11 @@ use crate::model::shared_storage::{ClusterStorage, Reattachment, Vacated, Way};
 use crate::model::sleep::{Peaks, Sleep};
 use crate::model::spare::Retired;
 use crate::model::static_volumes::StaticVolumes;
+use crate::model::token::StoredToken;
+use crate::model::usage::{Coverage, OpenInterval, StoredUsage};
 use crate::model::{
-    AwaitedOrders, ClaimedVolumes, ClusterEntry, ClusterId, ClusterInfo, DataClaim, Drain, EgressPrice, Incarnation, KnownDetails,
-    MovePolicy, Name, Revision, Sighting, TenantFacts, TenantId,
+    AwaitedOrders, ClaimedVolumes, ClusterEntry, ClusterId, ClusterInfo, DataClaim, Drain, EgressPrice, Incarnation, KeyedAnswer,
+    KnownDetails, MovePolicy, Name, RequestId, Revision, Shape, Sighting, TenantFacts, TenantId, Timestamp,
 };
 
 /// Room that is reserved for an encoded entry, so that most entries need one allocation.
@@ -257,6 +260,18 @@ records! {
     released_sleepers: Name => ReleasedSleepers, tag 162, section 162, of [];
     /// Deleted class versions that spares still use, by class and version.
     retired_versions: (Name, String) => Retired, tag 163, section 163, of [];
+    /// Present from the feature level of usage on.
+    usage_coverage: () => Coverage, tag 190, section 190, of [];
+    /// The usage of tenants, also of purged ones.
+    usage: (Month, TenantId) => StoredUsage, tag 191, section 191, of [];
+    /// Tenants whose rate of usage has changed since their creation.
+    open_intervals: TenantId => OpenInterval, tag 192, section 192, of [Tenant];
+    /// The tokens of the portal, by their names.
+    tokens: Name => StoredToken, tag 193, section 193, of [];
+    /// The answers to requests whose ids are callers' own keys.
+    request_keys: (PrincipalNumber, RequestId) => KeyedAnswer, tag 194, section 194, of [];
+    /// The entries of `request_keys`, in the order of their first use.
+    request_key_ages: (Timestamp, PrincipalNumber, RequestId) => Shape, tag 195, section 195, of [];
 }
 
 impl Records {

@@ -91,6 +91,8 @@ pub(crate) enum Verdict {
     TooOld,
     /// The id is so far in the future that it would be stored for too long.
     TooNew,
+    /// The id is a new key, and this maximum number of keys is stored.
+    Full(u32),
 }
 
 impl Verdict {
@@ -101,6 +103,7 @@ impl Verdict {
             Self::Known(outcome) => outcome,
             Self::New => Outcome::Rejected(Rejection::Broken { what: "a new request has no answer yet".to_owned() }),
             Self::Reused => Outcome::Rejected(Rejection::RequestIdReused),
+            Self::Full(max) => Outcome::Rejected(Rejection::RequestKeysFull { max }),
             Self::TooOld => Outcome::Rejected(Rejection::RequestIdExpired { window_secs }),
             Self::TooNew => Outcome::Rejected(Rejection::Invalid {
                 field: "request_id".to_owned(),

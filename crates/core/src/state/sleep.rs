@@ -6,6 +6,7 @@ use crate::ledger::Ledger;
 use crate::model::sleep::{ClassSleep, FULL_SHARE, Sleep, Sleepers, Tally};
 use crate::model::spare::spare_owner;
 use crate::model::{ClusterId, Desired, FeatureLevel, Name, Phase, Resources, Share, Tenant, TenantId, TenantSpec, places};
+use crate::sabotage::{self, Fault};
 
 impl State {
     /// The record of a tenant whose agent has reported that it may sleep. A deleted tenant keeps it until the tenant is reported as stopped.
@@ -75,14 +76,19 @@ impl State {
     }
 
     /// Whether a class version is deleted, and only waits for the purge of its spares.
-    pub(crate) fn is_retired(&self, class: &Name, version: &str) -> bool {
+    #[must_use]
+    pub fn is_retired(&self, class: &Name, version: &str) -> bool {
         self.records.retired_versions.len() > 0 && self.records.retired_versions.get(&(class.clone(), version.to_owned())).is_some()
     }
 
     /// Replaces or removes a tenant's record.
     pub(crate) fn put_sleep(&mut self, tenant: &Tenant, record: Option<Sleep>) {
         self.count_sleeper(tenant, Tally::minus);
+        let rate = self.usage_rate(tenant);
         self.records.sleep.set(tenant.id, record);
+        if !sabotage::has(Fault::ForgetSleepInUsage) {
+            self.follow_usage(tenant, rate, Some(tenant));
+        }
         self.count_sleeper(tenant, Tally::plus);
         places(tenant).iter().for_each(|place| self.update_credit(place.binding.cluster));
     }

@@ -172,13 +172,18 @@ impl State {
         if !matches!(tenant.phase, Phase::Bound { .. }) {
             self.records.remove_all_of(&Parent::Bound(tenant.id));
         }
+        let rate = before.and_then(|before| self.usage_rate(before));
         self.recount_sleeper(before, Some(tenant));
+        if let Some(before) = before {
+            self.follow_usage(before, rate, Some(tenant));
+        }
         self.update_derived(before, Some(tenant));
     }
 
     /// Removes a tenant with all its records.
     pub(crate) fn remove_tenant(&mut self, id: TenantId) -> Option<Tenant> {
         let before = self.tenants.remove(id)?;
+        self.follow_usage(&before, self.usage_rate(&before), None);
         self.recount_sleeper(Some(&before), None);
         self.leave_family(id);
         self.records.remove_all_of(&Parent::Tenant(id));

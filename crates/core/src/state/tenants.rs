@@ -215,6 +215,11 @@ impl Tenants {
         self.by_id.iter().map(|(_, packed)| packed)
     }
 
+    /// The uids from `first` on, in ascending order.
+    pub(super) fn ids_from(&self, first: TenantId) -> impl Iterator<Item = TenantId> {
+        self.by_id.from::<TenantId>(Bound::Included(&first)).map(|(id, _)| *id)
+    }
+
     /// All tenants in the order of their names, beginning after the name `after`.
     pub(crate) fn names_after<'a>(&'a self, after: Option<&str>) -> impl Iterator<Item = &'a Packed> + use<'a> {
         self.by_name.from::<str>(after.map_or(Bound::Unbounded, Bound::Excluded)).filter_map(|(_, id)| self.by_id.get(id))

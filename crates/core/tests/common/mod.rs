@@ -2,6 +2,7 @@
 #![allow(dead_code, unused_imports, unreachable_pub)] // each test binary uses only a part of this file
 
 mod agents;
+pub mod backends;
 pub mod backups;
 pub mod sleep;
 
@@ -104,6 +105,7 @@ pub fn spec(text: &str) -> TenantSpec {
         deletion_protection: false,
         deny_egress: false,
         sleep_after: None,
+        labels: Default::default(),
         spare: None,
         adoption: None,
         backup: None,

@@ -64,4 +64,8 @@ mod shared_disks;
 mod static_volumes;
 mod stops;
 mod tokens;
+mod labels;
+mod portal_tokens;
+mod request_keys;
+mod usage;
 mod waiting;

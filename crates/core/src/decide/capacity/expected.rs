@@ -208,6 +208,7 @@ fn stand_in(requests: Requests, region: &str) -> TenantSpec {
         deletion_protection: false,
         deny_egress: false,
         sleep_after: None,
+        labels: Default::default(),
         spare: None,
         adoption: None,
         backup: None,

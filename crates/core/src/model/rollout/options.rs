@@ -6,7 +6,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use crate::model::limits::MAX_LABEL_LEN;
-use crate::model::{Millis, Owner, Rejection};
+use crate::model::{Labels, Millis, Owner, Rejection};
 
 /// The maximum number of cohorts of a roll-out.
 pub const MAX_COHORTS: usize = 32;
@@ -57,6 +57,8 @@ pub enum Cohort {
         /// The label's value.
         value: String,
     },
+    /// The tenants that have a label, as key and value. Requires [`crate::model::FeatureLevel::BACKENDS`].
+    TenantLabel((String, String)),
 }
 
 impl Cohort {
@@ -80,6 +82,7 @@ impl fmt::Display for Cohort {
             Self::Share(share) => share.fmt(f),
             Self::Owner(owner) => write!(f, "owner:{owner}"),
             Self::Label { key, value } => write!(f, "label:{key}={value}"),
+            Self::TenantLabel((key, value)) => write!(f, "tenant-label:{key}={value}"),
         }
     }
 }
@@ -91,8 +94,9 @@ impl FromStr for Cohort {
         match text.split_once(':') {
             Some(("owner", owner)) => Owner::new(owner).map(Self::Owner).map_err(|error| format!("the owner: {error}")),
             Some(("label", label)) => Self::of_label(label),
+            Some(("tenant-label", label)) => Labels::parse_pair(label).map(Self::TenantLabel),
             None if text.ends_with('%') => text.parse().map(Self::Share),
-            Some(_) | None => Err("write a percentage such as 5%, owner:NAME or label:KEY=VALUE".to_owned()),
+            Some(_) | None => Err("write a percentage such as 5%, owner:NAME, tenant-label:KEY=VALUE or label:KEY=VALUE".to_owned()),
         }
     }
 }

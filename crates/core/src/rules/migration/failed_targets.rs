@@ -94,9 +94,10 @@ pub(super) fn is_down_after_move(state: &State, tenant: &Tenant, now: Timestamp)
         && state.migration_of(tenant.id).is_some_and(|record| !was_changed_in(state, tenant, record))
 }
 
-/// Whether a tenant's spec has changed since its present migration began. Hibernating or waking it changes nothing that it runs.
+/// Whether a tenant's spec has changed since its present migration began. Hibernating, waking or labelling it changes nothing that it runs.
 pub(crate) fn was_changed_in(state: &State, tenant: &Tenant, record: &Migration) -> bool {
-    let is_change = |kind: &EventKind| matches!(kind, EventKind::SpecChanged(all) if !matches!(all[..], [SpecChange::Desired(_)]));
+    let is_harmless = |change: &SpecChange| matches!(change, SpecChange::Desired(_) | SpecChange::Labels);
+    let is_change = |kind: &EventKind| matches!(kind, EventKind::SpecChanged(all) if !all.iter().all(is_harmless));
     state.events_of(tenant.id).0.iter().any(|event| event.revision > record.id && is_change(&event.kind))
 }
 

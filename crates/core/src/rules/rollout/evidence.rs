@@ -81,6 +81,7 @@ pub(super) fn matches(state: &State, cohort: &Cohort, tenant: &Tenant) -> bool {
     match cohort {
         Cohort::Share(_) => true,
         Cohort::Owner(owner) => tenant.spec.owner == *owner,
+        Cohort::TenantLabel((key, value)) => tenant.spec.labels.get(key) == Some(value.as_str()),
         Cohort::Label { key, value } => {
             let cluster = tenant.phase.binding().and_then(|binding| state.cluster_by_id(binding.cluster));
             cluster.is_some_and(|cluster| cluster.spec.labels.get(key) == Some(value))

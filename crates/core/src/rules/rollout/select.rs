@@ -68,7 +68,7 @@ pub fn select_with_retry(
                     let adds_canary = !has_canary && position < last && condition.can_be_canary();
                     reached < share_of(all, *share) || adds_canary || condition == Condition::Broken
                 }
-                Cohort::Owner(_) | Cohort::Label { .. } => true,
+                Cohort::Owner(_) | Cohort::Label { .. } | Cohort::TenantLabel(_) => true,
             };
             let tenant = (is_wanted && selection.members.len() <= MAX_MEMBERS).then(|| state.tenant_by_id(id)).flatten();
             let Some(tenant) = tenant.filter(|tenant| condition == Condition::Broken || matches(state, cohort, tenant)) else {

@@ -95,6 +95,8 @@ pub(crate) fn check_rollout_start(state: &State, start: &Start) -> Result<(), Re
     }
     start.options.check()?;
     crate::rules::check_recovery_supported(state, "options.backup", start.options.backup)?;
+    let has_tenant_label = start.options.cohorts.iter().any(|cohort| matches!(cohort, crate::model::rollout::Cohort::TenantLabel(_)));
+    crate::rules::check_level(state, FeatureLevel::BACKENDS, "options.cohorts", has_tenant_label)?;
     if start.members.len() > MAX_MEMBERS || start.members.iter().any(|chosen| usize::from(chosen.cohort) >= start.options.cohorts.len()) {
         return Err(invalid("members", format!("must be at most {MAX_MEMBERS}, each in one of the cohorts")));
     }
