@@ -1,7 +1,7 @@
 //! Callers: clients, the operator, and the clusters' agents. A caller has one job at a time. It retries the job at any replica, with the
 //! same request id, until it gets an answer or gives up.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use roadstead_consensus::interface::Answer;
 use roadstead_consensus::member::{MemberId, MemberInfo};
@@ -155,6 +155,15 @@ impl Caller {
         self.job = Some(Job { task, retry, called: now, floor, attempt: 0, register });
     }
 
+    /// Gives the present job a key of the caller's own as request id, and its tenant a label.
+    pub fn use_key_and_label(&mut self) {
+        let Some(Job { task, retry: Some(retry), .. }) = &mut self.job else { return };
+        retry.id = RequestId::of_key(self.serial.into());
+        if let Task::Request(Ask::PlaceTenant { spec, .. } | Ask::UpdateTenant { spec, .. }) = task {
+            spec.labels = BTreeMap::from([("job".to_owned(), self.serial.to_string())]).into();
+        }
+    }
+
     /// Draws a client's next task. If the task reads or writes a register, also returns the register and the value to write. `last_value`
     /// counts written values, so that each value is written only once. `moving` are the tenants that move, each with its stage.
     pub fn draw_task(
@@ -272,6 +281,7 @@ pub fn tenant(name: &Name, owner: u64, class: &str, value: u64) -> TenantSpec {
         deletion_protection: false,
         deny_egress: false,
         sleep_after: None,
+        labels: Default::default(),
         spare: None,
         adoption: None,
         backup: None,

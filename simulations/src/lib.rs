@@ -10,7 +10,7 @@
 //! 3. checks: [`history`] (replicas agree), [`state_checks`] (limits and fences), [`cluster_checks`] (actions in clusters),
 //!    [`move_checks`] (data of tenants that move), [`spill_checks`] and [`spending_checks`] (rented clusters), [`rollout_checks`],
 //!    [`plan_checks`] and [`upgrade_checks`] (on a [`transition`]), [`promises`] (to operators), [`backup_checks`],
-//!    [`sleep_checks`], [`linearizable`];
+//!    [`sleep_checks`], [`usage_checks`], [`linearizable`];
 //! 4. [`world`] (one run: its events, and the actors that handle them), [`verdict`] (its result), [`seeds`] (many runs).
 
 pub mod rng;
@@ -33,6 +33,7 @@ pub mod state_checks;
 pub mod move_checks;
 pub mod backup_checks;
 pub mod sleep_checks;
+pub mod usage_checks;
 pub mod cluster_checks;
 pub mod spill_checks;
 pub mod spending_checks;

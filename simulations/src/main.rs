@@ -75,6 +75,7 @@ fn planted(name: &str) -> anyhow::Result<PlantedFault> {
         "ignore-failed-tenants" => PlantedFault::InCore(Fault::IgnoreFailedTenants),
         "apply-undoes-rollout" => PlantedFault::InCore(Fault::ApplyUndoesRollout),
         "release-sleepers-early" => PlantedFault::InCore(Fault::ReleaseSleepersEarly),
+        "forget-sleep-in-usage" => PlantedFault::InCore(Fault::ForgetSleepInUsage),
         "forget-growth-in-dry-run" => PlantedFault::InCore(Fault::ForgetGrowthInDryRun),
         "forget-moves-of-old-leader" => PlantedFault::InCore(Fault::ForgetMovesOfOldLeader),
         "ignore-owner-limit" => PlantedFault::InCore(Fault::IgnoreOwnerLimit),

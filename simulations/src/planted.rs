@@ -74,7 +74,7 @@ impl PlantedFault {
                 Focus::Rollouts.adjust(profile);
                 none
             }
-            Self::InCore(Fault::ReleaseSleepersEarly) => {
+            Self::InCore(Fault::ReleaseSleepersEarly | Fault::ForgetSleepInUsage) => {
                 Focus::Everything.adjust(profile);
                 profile.sleeps = true;
                 none

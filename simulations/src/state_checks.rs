@@ -179,6 +179,7 @@ fn may_take(envelope: &Envelope, before: &Tenant, is_its_cluster: impl Fn(&Name)
         Command::Spare(_) | Command::Incarnate { .. } => before.spec.is_spare(),
         Command::CreateTenant { .. }
         | Command::Sleep(_)
+        | Command::Token(_)
         | Command::Rollout(_)
         | Command::BindTenant { .. }
         | Command::UpdatePendingReason { .. }

@@ -343,6 +343,11 @@ fn a_version_that_reaches_sleepers_too_early_is_found() {
 }
 
 #[test]
+fn usage_that_misses_a_sleep_is_found() {
+    assert_found_by(PlantedFault::InCore(Fault::ForgetSleepInUsage), "the usage of");
+}
+
+#[test]
 fn a_dry_run_that_disagrees_with_its_rollout_is_found() {
     assert_found_by(PlantedFault::InCore(Fault::ForgetGrowthInDryRun), promises::SUMMARIES);
 }

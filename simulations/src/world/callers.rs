@@ -38,6 +38,7 @@ impl World {
         let is_client = matches!(self.callers[number].kind, Kind::Client);
         let moving = if is_client { self.moving_tenants() } else { Vec::new() };
         let supports_backups = self.newest_state().is_some_and(|state| state.level() >= FeatureLevel::BACKUPS);
+        let serves_backends = is_client && self.newest_state().is_some_and(|state| state.level() >= FeatureLevel::BACKENDS);
         let awaits_sleep = self.profile.sleeps && self.newest_state().is_none_or(|state| state.level() < FeatureLevel::SLEEP);
         let caller = &mut self.callers[number];
         if caller.job.is_some() || caller.serial != serial || (self.faults_ended && matches!(caller.kind, Kind::Client)) {
@@ -68,6 +69,9 @@ impl World {
         };
         let floor = if let Task::Read(ReadTarget::Intent { lagging: true, .. }) = task { Revision::default() } else { self.acknowledged };
         caller.begin(task, register, self.now, floor, unix_ms);
+        if serves_backends && caller.serial.is_multiple_of(3) {
+            caller.use_key_and_label();
+        }
         self.send_attempt(number);
     }
 

@@ -270,6 +270,7 @@ impl World {
         if first && let Some(transition) = self.transitions.record(&entry) {
             let at_entry = |rule| format!("entry {index}: {rule}");
             self.promises.check_entry(&transition, self.now).map_err(at_entry)?;
+            self.usage_checks.check(&transition).map_err(at_entry)?;
             if self.spill.is_some() {
                 self.stats.limited_moves += spending_checks::check(&transition).map_err(at_entry)?;
             }

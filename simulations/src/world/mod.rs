@@ -30,6 +30,7 @@ use crate::promises::PromiseChecks;
 use crate::rng::Rng;
 use crate::state_checks::StateChecks;
 use crate::transition::Transitions;
+use crate::usage_checks::UsageChecks;
 use crate::verdict::{Stats, Verdict};
 
 mod events;
@@ -78,6 +79,7 @@ pub struct World {
     last_value: u64,
     history: History,
     state_checks: StateChecks,
+    usage_checks: UsageChecks,
     /// The leader of each term.
     leaders: BTreeMap<u64, MemberId>,
     /// The newest revision that was acknowledged to any caller.

@@ -28,6 +28,7 @@ use crate::rng::Rng;
 use crate::sleep_checks::SleepChecks;
 use crate::state_checks::StateChecks;
 use crate::transition::Transitions;
+use crate::usage_checks::UsageChecks;
 use crate::verdict::Stats;
 
 /// The group of every run.
@@ -68,6 +69,7 @@ impl World {
             last_value: 0,
             history: History::default(),
             state_checks: StateChecks::default(),
+            usage_checks: UsageChecks::default(),
             leaders: BTreeMap::new(),
             acknowledged: Revision::default(),
             registers: (0..REGISTERS).map(|number| (register_name(number), vec![fleet::first_write(number)])).collect(),
