@@ -246,6 +246,7 @@ pub(crate) fn spec(index: usize, (class, version): (Name, String)) -> TenantSpec
         deletion_protection: false,
         deny_egress: false,
         sleep_after: None,
+        labels: Default::default(),
         spare: None,
         adoption: None,
         backup: None,

@@ -1,17 +1,22 @@
 //! The filter language of `ListTenants`: terms joined by AND. Errors contain the position in the filter.
 //!
 //! The terms are `cluster = "c"`, `shard = 3`, `owner = "o"`, `class = "shop"`, `version = "1.0.0"`, `phase = PENDING`, `misplaced = true`,
-//! `trouble = true`, `trouble = Blocked,VolumeLost`, `asleep = true`, `spare = true`, `name : "prefix*"` and `name > "acme"`.
-//! Values without spaces need no quotation marks.
+//! `trouble = true`, `trouble = Blocked,VolumeLost`, `asleep = true`, `spare = true`, `hostname = "h"`, `label.KEY = "v"`,
+//! `name : "prefix*"` and `name > "acme"`. Values without spaces need no quotation marks.
 
-use roadstead_core::model::{ClusterId, Owner, Phase, Tenant, TroubleKind};
+use std::collections::BTreeMap;
+
+use roadstead_core::model::{ClusterId, Labels, Owner, Phase, Tenant, TroubleKind};
 use roadstead_wire::check::excerpt;
 use roadstead_wire::explain::trouble_name;
 
 /// The longest filter in bytes.
 pub const MAX_FILTER_BYTES: usize = 4096;
 
-const FIELDS: [&str; 11] = ["cluster", "shard", "owner", "class", "version", "phase", "misplaced", "trouble", "asleep", "spare", "name"];
+const FIELDS: [&str; 13] =
+    ["cluster", "shard", "owner", "class", "version", "phase", "misplaced", "trouble", "asleep", "spare", "hostname", "label.KEY", "name"];
+/// The beginning of a field that names a label.
+const LABEL: &str = "label.";
 /// The kinds of troubles, as a tenant's status names them.
 const TROUBLES: [&str; 6] = ["Waits", "Blocked", "VolumeLost", "SecretLost", "HeldBack", "Warning"];
 
@@ -38,6 +43,10 @@ pub struct Filter {
     pub asleep: Option<bool>,
     /// Whether the tenant is a spare that no caller has taken. Without this term, spares do not match.
     pub spare: Option<bool>,
+    /// One of the tenant's hostnames, in lower case. A wildcard matches only itself.
+    pub hostname: Option<String>,
+    /// Labels that the tenant has.
+    pub labels: BTreeMap<String, String>,
     /// The beginning of the tenant's name.
     pub prefix: Option<String>,
     /// A name that sorts before the tenant's name. Unlike a page token, this position does not expire.
@@ -114,6 +123,8 @@ impl Filter {
             && self.phase.is_none_or(|phase| phase.matches(&tenant.phase))
             && self.misplaced.is_none_or(|misplaced| tenant.misplaced == misplaced)
             && self.spare.unwrap_or(false) == spec.is_spare()
+            && self.hostname.as_ref().is_none_or(|hostname| spec.hostnames.contains(hostname))
+            && self.labels.iter().all(|(key, value)| spec.labels.get(key) == Some(value.as_str()))
             && self.prefix.as_ref().is_none_or(|prefix| spec.name.as_str().starts_with(prefix.as_str()))
             && self.after.as_ref().is_none_or(|after| spec.name.as_str() > after.as_str())
     }
@@ -182,7 +193,7 @@ impl<'t> Parser<'t> {
         let operator_at = self.position;
         let operator = self.rest().chars().next().unwrap_or(' ');
         let wanted = if field == "name" { ':' } else { '=' };
-        if !FIELDS.contains(&field) {
+        if !FIELDS.contains(&field) && !field.starts_with(LABEL) {
             let known = FIELDS.join(", ");
             return Self::error(start, format!("unknown field {:?}; the fields are {known}", excerpt(field)));
         }
@@ -232,6 +243,10 @@ fn set(filter: &mut Filter, field: &str, value: &str) -> Result<bool, String> {
     fn once<T>(slot: &mut Option<T>, value: T) -> bool {
         slot.replace(value).is_none()
     }
+    if let Some(key) = field.strip_prefix(LABEL) {
+        Labels::check(key, value)?;
+        return Ok(filter.labels.insert(key.to_owned(), value.to_owned()).is_none());
+    }
     let flag = || value.parse::<bool>().map_err(|_| format!("{value:?} must be true or false"));
     Ok(match field {
         "cluster" => once(&mut filter.cluster, value.to_owned()),
@@ -239,6 +254,7 @@ fn set(filter: &mut Filter, field: &str, value: &str) -> Result<bool, String> {
             once(&mut filter.shard, value.parse().map_err(|_| format!("{value:?} is not a shard, which is a number from 0 to 65535"))?)
         }
         "owner" => once(&mut filter.owner, Owner::new(value).map_err(|error| format!("{value:?} is not an owner: {error}"))?),
+        "hostname" => once(&mut filter.hostname, value.to_ascii_lowercase()),
         "class" => once(&mut filter.class, value.to_owned()),
         "version" => once(&mut filter.version, value.to_owned()),
         "phase" => once(&mut filter.phase, phase(value)?),
@@ -322,6 +338,8 @@ mod tests {
             ("name : shop", 7, "ends in '*'"),
             ("name = \"shop*\"", 5, "expected ':'"),
             ("shard = 1 AND shard = 2", 14, "twice"),
+            ("label. = a", 9, "a key has"),
+            ("label.a = 1 AND label.a = 2", 16, "twice"),
             ("é = 1", 0, "unknown field"),
         ] {
             let error = Filter::parse(text).unwrap_err();

@@ -75,6 +75,7 @@ pub struct Metrics {
     snapshot_seconds: Gauge<f64, AtomicU64>,
     snapshot_bytes: Gauge<u64, AtomicU64>,
     snapshots: Counter,
+    pub(crate) audit_lines_dropped: Counter,
     tenants: Gauge,
     pending: Gauge,
     misplaced: Gauge,
@@ -129,6 +130,7 @@ impl Default for Metrics {
             headroom: plain(&mut registry, "headroom_tenants", "Average tenants that still fit after the worst failure of a kind"),
             connections: plain(&mut registry, "connections", "Open connections, by listener"),
             listeners: Listeners::new(&mut registry),
+            audit_lines_dropped: plain(&mut registry, "audit_lines_dropped", "Lines that the audit log has lost since the start"),
             watchers: plain(&mut registry, "watchers", "Open watches"),
             expiries: with_unit(
                 &mut registry,
@@ -311,6 +313,7 @@ fn cause(rejection: &Rejection) -> &'static str {
         Rejection::RequestIdExpired { .. } => "request_id_expired",
         Rejection::Unplaceable { .. } => "unplaceable",
         Rejection::PendingFull { .. } => "pending_full",
+        Rejection::RequestKeysFull { .. } => "request_keys_full",
         Rejection::QuotaExceeded { .. } => "quota_exceeded",
         Rejection::Invalid { .. } => "invalid",
         Rejection::InUse { .. } => "in_use",

@@ -419,6 +419,7 @@ pub(crate) fn place(name: &str) -> Ask {
         deletion_protection: false,
         deny_egress: false,
         sleep_after: None,
+        labels: Default::default(),
         spare: None,
         adoption: None,
         backup: None,

@@ -276,6 +276,7 @@ pub fn rejection_error(rejection: &Rejection, cluster_name: &dyn Fn(ClusterId) -
             ApiError::new(Code::FailedPrecondition, "UNPLACEABLE", why)
                 .detail(Detail::Precondition { kind: "ROOM", subject: "fleet".to_owned() })
         }
+        Rejection::RequestKeysFull { .. } => ApiError::overloaded(message, RETRY_SOON),
         Rejection::PendingFull { max } => ApiError::new(Code::ResourceExhausted, "PENDING_FULL", message)
             .with("max_pending", max)
             .retry_after(RETRY_FULL)

@@ -161,6 +161,7 @@ pub fn wire_event(event: &TenantEvent, name: &dyn Fn(ClusterId) -> String) -> v1
         EventKind::Pending => ("pending", "no cluster has room; the tenant is placed as soon as a cluster has room".to_owned()),
         EventKind::Running => ("running", "reported as running by its cluster's agent".to_owned()),
         EventKind::Updated => ("updated", "the spec was changed".to_owned()),
+        EventKind::SpecChanged(changes) if changes[..] == [SpecChange::Labels] => ("labelled", SpecChange::Labels.describe()),
         EventKind::SpecChanged(changes) => ("updated", changes.iter().map(SpecChange::describe).collect::<Vec<_>>().join("; ")),
         EventKind::TroubleBegan { kind, why } => ("trouble", format!("{}: {why}", trouble_name(*kind))),
         EventKind::TroubleEnded(Trouble { kind, why, since }) => {

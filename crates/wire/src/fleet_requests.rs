@@ -73,6 +73,9 @@ pub fn put_policy(check: &mut Check, message: &v1::PutPolicyRequest, level: Feat
     if level < FeatureLevel::BOUNDED_STOPS && moves.as_ref().is_some_and(|moves| moves.deadline.is_some() || moves.needs_gate) {
         return check.refuse(At::Top("policy.spec.moves"), NO_BOUNDED_STOPS);
     }
+    if level < FeatureLevel::BACKENDS && spec.usage_months.is_some() {
+        return check.refuse(At::Top("policy.spec.usage_months"), "not every replica counts usage yet; upgrade all replicas first");
+    }
     match plans? {
         Some(plans) if level >= FeatureLevel::PLANS => {
             return Some(Ask::Plan(PlanRequest::PutPolicy { spec, moves: moves.map(Box::new), plans: Box::new(plans), expected }));

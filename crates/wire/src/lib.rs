@@ -5,14 +5,15 @@
 //! quotas.
 //!
 //! In reading order; a module imports only earlier ones:
-//! - calls: [`identity`] (of callers), [`errors`], [`check`] (of fields), [`values`] (revisions, times, amounts), [`json`];
+//! - calls: [`identity`] (of callers), [`signer`], [`errors`], [`check`] (of fields), [`values`] (revisions, times, amounts), [`json`];
 //! - the fleet: [`constraints`], [`window`], [`maintenance`], [`backup`], [`sleep`], [`spares`], [`class`], [`inventory`], [`details`],
 //!   [`shared_storage`], [`cluster`], [`cloud`], [`pool`], [`capacity`] (rented and forecast);
 //! - agents: [`intent`], [`report`], [`observation`], [`notices`], [`secret`], [`movers`], [`backup_agents`];
-//! - tenants and their moves: [`old_copy`], [`move_troubles`], [`migration`], [`tenant`], [`explain`];
-//! - operations: [`rollout`], [`plan_policy`], [`plan`], [`policy`], [`request_id`], [`fleet_requests`].
+//! - tenants and their moves: [`old_copy`], [`move_troubles`], [`migration`], [`tenant_state`], [`tenant`], [`explain`];
+//! - operations: [`rollout`], [`plan_policy`], [`plan`], [`policy`], [`request_id`], [`fleet_requests`], [`usage`], [`token`].
 
 pub mod identity;
+pub mod signer;
 pub mod errors;
 pub mod check;
 pub mod values;
@@ -46,6 +47,7 @@ pub mod clone;
 pub mod old_copy;
 pub mod move_troubles;
 pub mod migration;
+pub mod tenant_state;
 pub mod tenant;
 pub mod explain;
 
@@ -55,6 +57,8 @@ pub mod plan;
 pub mod policy;
 pub mod request_id;
 pub mod fleet_requests;
+pub mod usage;
+pub mod token;
 
 #[cfg(test)]
 mod round_trips;

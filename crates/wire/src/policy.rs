@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use roadstead_api::v1;
 use roadstead_api::v1::move_policy::IfTooLong as WireIfTooLong;
 use roadstead_core::model::plan::PlanPolicy;
+use roadstead_core::model::usage::MAX_MONTHS;
 use roadstead_core::model::{
     IfTooLong, Millis, MoveBandwidth, MovePolicy, MovesAtOnce, Policy, PolicySpec, Quota, RESOURCE_COUNT, Resource,
 };
@@ -47,6 +48,9 @@ pub fn policy(check: &mut Check, wire: Option<&v1::Policy>) -> Option<PolicySpec
     let silent_after = check.optional_duration(at.field("silent_after"), spec.silent_after.as_ref(), MAX_SILENCE);
     let request_window = check.optional_duration(at.field("request_window"), spec.request_window.as_ref(), MAX_WINDOW);
     let max_requests = check.within(at.field("max_requests"), spec.max_requests.unwrap_or(default.max_requests), 1, MAX_REQUESTS);
+    let usage_months = check.optional(at.field("usage_months"), spec.usage_months, |check, at, months| {
+        u16::try_from(check.within(at, months, 1, MAX_MONTHS.into())?).ok()
+    });
     let (silent_after, request_window) = (silent_after?.unwrap_or(default.silent_after), request_window?.unwrap_or(default.request_window));
     if silent_after < Millis::from_secs(1) {
         return check.refuse(at.field("silent_after"), "must be at least 1 s, because clusters would become silent between two reports");
@@ -62,6 +66,7 @@ pub fn policy(check: &mut Check, wire: Option<&v1::Policy>) -> Option<PolicySpec
         silent_after,
         request_window,
         max_requests: max_requests?,
+        usage_months: usage_months?,
     })
 }
 
@@ -140,6 +145,7 @@ pub fn wire(policy: &Policy, moves: &MovePolicy, plans: &PlanPolicy) -> v1::Poli
         silent_after: Some(wire_duration(spec.silent_after)),
         request_window: Some(wire_duration(spec.request_window)),
         max_requests: Some(spec.max_requests),
+        usage_months: spec.usage_months.map(u32::from),
         moves: Some(wire_moves(moves)),
         plans: Some(plan_policy::wire(plans)),
     };

@@ -1,4 +1,4 @@
-//! Request ids, which are UUIDv7s, and the fingerprint that distinguishes a retry from another request with the same id.
+//! Request ids, which are UUIDv7s or callers' own keys, and the fingerprint that distinguishes a retry from another request with the same id.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -8,6 +8,9 @@ use uuid::{Uuid, Variant, Version};
 
 use crate::check::{At, Check, excerpt};
 use crate::policy::MAX_WINDOW;
+
+/// The maximum length of a caller's own key.
+const MAX_KEY_LEN: usize = 128;
 
 /// The retry identity of a request. If the caller sent no id, a new id is generated.
 pub fn retry(check: &mut Check, at: At<'_>, id: &str, fingerprint: u64) -> Option<Retry> {
@@ -19,11 +22,21 @@ pub fn retry(check: &mut Check, at: At<'_>, id: &str, fingerprint: u64) -> Optio
             check.refuse(at, "the id's time stamp is more than a day ahead of this server's clock; use a UUIDv7 and check both clocks")
         }
         Some(id) => Some(Retry { id, fingerprint }),
-        None => check.refuse(at, format_args!("{:?} is not a UUIDv7, as in 01890a5d-ac96-774b-bcce-b302099a8057", excerpt(id))),
+        None if id.len() <= MAX_KEY_LEN && id.bytes().all(|byte| matches!(byte, b' '..=b'~')) => {
+            Some(Retry { id: of_key(id), fingerprint })
+        }
+        None => check
+            .refuse(at, format_args!("{:?} is neither a UUID nor a key of at most {MAX_KEY_LEN} printable ASCII characters", excerpt(id))),
     }
 }
 
-/// Parses a UUIDv7. Only the canonical form (36 characters, lower case) is accepted, so that each id has one spelling.
+/// The id for a caller's own key. Replicas store it, so the hash never changes.
+fn of_key(key: &str) -> RequestId {
+    let hash = blake3::hash(key.as_bytes());
+    RequestId::of_key(u128::from_le_bytes(*hash.as_bytes().first_chunk().expect("a hash has 32 bytes")))
+}
+
+/// Parses a UUIDv7. Only the canonical form (36 characters, lower case) counts as one; every other text is a key.
 fn parse(text: &str) -> Option<RequestId> {
     let canonical = text.len() == 36 && text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f' | b'-'));
     let id = Uuid::try_parse(text).ok().filter(|_| canonical)?;
@@ -55,12 +68,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn request_id_must_be_a_canonical_uuid_v7() {
+    fn every_id_but_a_canonical_uuid_v7_is_a_key() {
+        let is_key = |text: &str| retry(&mut Check::default(), At::Top("request_id"), text, 0).map(|retry| retry.id.is_key());
         let good = Uuid::now_v7().to_string();
-        assert!(parse(&good).is_some());
+        assert_eq!([good.as_str(), ""].map(is_key), [Some(false); 2]);
+        assert_eq!(["x".repeat(MAX_KEY_LEN + 1).as_str(), "a\nb", "é"].map(is_key), [None; 3]);
+        assert_ne!(of_key("order 1"), of_key("order 2"));
         let v4 = Uuid::new_v4().to_string();
-        for bad in [good.to_uppercase(), good.replace('-', ""), format!("{{{good}}}"), v4, Uuid::nil().to_string(), "x".into()] {
-            assert!(parse(&bad).is_none(), "{bad}");
+        for key in [good.to_uppercase(), good.replace('-', ""), format!("{{{good}}}"), v4, Uuid::nil().to_string(), "x".repeat(MAX_KEY_LEN)]
+        {
+            assert_eq!(is_key(&key), Some(true), "{key}");
         }
     }
 

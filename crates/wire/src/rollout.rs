@@ -9,7 +9,7 @@ use roadstead_core::model::limits::MAX_LABEL_LEN;
 use roadstead_core::model::rollout::{
     BasisPoints, Cohort, FailureLimit, MAX_COHORTS, MemberStatus, Rollout, RolloutControl, RolloutOptions, RolloutState, Skip,
 };
-use roadstead_core::model::{Millis, Tenant, TenantId, Timestamp};
+use roadstead_core::model::{Labels, Millis, Tenant, TenantId, Timestamp};
 use roadstead_core::rules::rollout::{
     Counts, Delay, Evidence, MAX_LISTED, Progress, awaited_backup, awaited_room, awaited_start, delay, evidence, is_stopped_by_move,
     left_by_restore, left_by_undo, move_wait,
@@ -46,6 +46,7 @@ fn cohort(check: &mut Check, at: At<'_>, wire: &v1::Cohort) -> Option<Cohort> {
     match check.required(at.field("selector"), wire.selector.as_ref())? {
         Selector::BasisPoints(share) => basis_points(check, at, *share).map(Cohort::Share),
         Selector::Owner(owner) => check.owner(at.field("owner"), owner).map(Cohort::Owner),
+        Selector::TenantLabel(label) => check.accept(at.field("tenant_label"), Labels::parse_pair(label)).map(Cohort::TenantLabel),
         Selector::Label(label) => {
             let label = check.text(at.field("label"), label, 2 * MAX_LABEL_LEN + 1)?;
             check.accept(at.field("label"), Cohort::of_label(&label))
@@ -81,6 +82,7 @@ pub fn wire_cohort(cohort: &Cohort) -> v1::Cohort {
         Cohort::Share(share) => Selector::BasisPoints(share.0.into()),
         Cohort::Owner(owner) => Selector::Owner(owner.to_string()),
         Cohort::Label { key, value } => Selector::Label(format!("{key}={value}")),
+        Cohort::TenantLabel((key, value)) => Selector::TenantLabel(format!("{key}={value}")),
     };
     v1::Cohort { selector: Some(selector) }
 }

@@ -178,6 +178,7 @@ fn a_tenants_spec_stays_the_same() {
         deny_egress: false,
         namespace: "legacy".to_owned(),
         sleep_after: duration(900),
+        labels: [("plan".into(), "pro".into())].into(),
         deadline: Some(Timestamp { seconds: 1_800_000_000, nanos: 5_000_000 }),
         constraints: Some(v1::Constraints { regions: vec!["eu".into()], ..v1::Constraints::default() }),
     };
@@ -425,6 +426,7 @@ fn the_policy_stays_the_same() {
         silent_after: duration(7),
         request_window: duration(8),
         max_requests: Some(9),
+        usage_months: Some(24),
         moves: Some(moves),
         plans: Some(plan_settings()),
     };

@@ -1,12 +1,12 @@
 //! Converts tenants.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use roadstead_api::v1;
 use roadstead_core::model::{
-    Adoption, Binding, Bytes, ClusterId, Desired, MAX_HOSTNAMES, MAX_VALUES_BYTES, Name, Phase, Requests, Tenant, TenantFacts, TenantId,
-    TenantSpec, Trouble, TroubleKind, VolumeUid,
+    Adoption, Binding, Bytes, ClusterId, Desired, Labels, MAX_HOSTNAMES, MAX_TENANT_LABELS, MAX_VALUES_BYTES, Name, Phase, Requests,
+    Tenant, TenantFacts, TenantId, TenantSpec, Trouble, TroubleKind, VolumeUid,
 };
 use roadstead_core::rules::backup::locked_out;
 use roadstead_core::rules::hostnames::duplicates;
@@ -16,6 +16,7 @@ use roadstead_core::state::State;
 use crate::check::{At, Check, excerpt};
 use crate::class::MAX_VOLUMES;
 use crate::observation::wire_volume;
+use crate::tenant_state::with_state;
 use crate::values::{cluster_names, wire_duration, wire_requests, wire_revision, wire_timestamp};
 use crate::{backup, constraints, migration, observation, sleep, spares};
 
@@ -44,6 +45,7 @@ pub fn spec_at(check: &mut Check, at: At<'_>, name: Option<Name>, wire: &v1::Ten
     let namespace = if wire.namespace.is_empty() { None } else { Some(check.name(at.field("namespace"), &wire.namespace)?) };
     let backup = check.optional(at.field("backup"), wire.backup.as_ref(), backup::policy);
     let sleep_after = check.optional(at.field("sleep_after"), wire.sleep_after.as_ref(), sleep::idle_time);
+    let labels = labels(check, at.field("labels"), &wire.labels);
     Some(TenantSpec {
         name: name?,
         owner: owner?,
@@ -61,6 +63,7 @@ pub fn spec_at(check: &mut Check, at: At<'_>, name: Option<Name>, wire: &v1::Ten
         requests: Requests::default(),
         backup: backup?.map(Box::new),
         sleep_after: sleep_after?,
+        labels: labels?,
         spare: None,
         adoption: namespace.map(|namespace| Box::new(Adoption { namespace, is_confined: false })),
     })
@@ -96,6 +99,12 @@ fn hostnames(check: &mut Check, at: At<'_>, texts: &[String]) -> Option<Vec<Stri
     })
 }
 
+fn labels(check: &mut Check, at: At<'_>, wire: &BTreeMap<String, String>) -> Option<Labels> {
+    check.at_most(at, wire.len(), MAX_TENANT_LABELS, "entries")?;
+    check.entries::<_, _, ()>(at, wire, |check, at, key, value| check.accept(at, Labels::check(key, value)))?;
+    Some(wire.clone().into())
+}
+
 fn volumes(check: &mut Check, at: At<'_>, wire: &[v1::VolumeSize]) -> Option<Vec<(Name, Bytes)>> {
     let mut names = BTreeSet::new();
     check.list(at, wire, MAX_VOLUMES, |check, at, volume| {
@@ -120,7 +129,7 @@ fn desired(check: &mut Check, at: At<'_>, number: i32) -> Option<Desired> {
 /// A tenant with its status.
 #[must_use]
 pub fn wire(tenant: &Tenant, facts: Option<&TenantFacts>, cluster_name: &dyn Fn(ClusterId) -> String) -> v1::Tenant {
-    v1::Tenant {
+    with_state(v1::Tenant {
         name: tenant.spec.name.to_string(),
         uid: tenant.id.to_string(),
         spec: Some(wire_spec(&tenant.spec)),
@@ -143,6 +152,7 @@ pub fn wire(tenant: &Tenant, facts: Option<&TenantFacts>, cluster_name: &dyn Fn(
             restoring: false,
             backup: None,
             sleep: None,
+            state: v1::TenantState::Unspecified.into(),
             spare: tenant.spec.spare.as_ref().map(spares::wire_spare),
             requests: Some(wire_requests(&tenant.spec.requests)),
             retained_until: match tenant.phase {
@@ -165,7 +175,7 @@ pub fn wire(tenant: &Tenant, facts: Option<&TenantFacts>, cluster_name: &dyn Fn(
         }),
         revision: Some(wire_revision(tenant.changed)),
         create_time: Some(wire_timestamp(tenant.created_at)),
-    }
+    })
 }
 
 /// Like [`wire`], with everything that the state contains about the tenant and its cluster.
@@ -203,7 +213,7 @@ pub fn wire_in(state: &State, tenant: &Tenant) -> v1::Tenant {
         status.trouble =
             backup_trouble(state, tenant).as_ref().map(wire_trouble).filter(|it| should_run || it.kind() == v1::trouble::Kind::Warning);
     }
-    wire
+    with_state(wire)
 }
 
 /// Whether a tenant sleeps; `None` if it cannot sleep, or is deleted.
@@ -262,6 +272,7 @@ pub fn wire_spec(spec: &TenantSpec) -> v1::TenantSpec {
         deadline: spec.deadline.map(wire_timestamp),
         backup: spec.backup.as_deref().map(backup::wire_policy),
         sleep_after: spec.sleep_after.map(wire_duration),
+        labels: spec.labels.to_map(),
         constraints: constraints::wire(&spec.constraints),
         namespace: spec.adoption.as_ref().map(|it| it.namespace.to_string()).unwrap_or_default(),
     }
@@ -293,6 +304,14 @@ pub fn wire_binding(binding: &Binding, cluster_name: &dyn Fn(ClusterId) -> Strin
     v1::Binding { cluster: cluster_name(binding.cluster), shard: u32::from(binding.shard.0), epoch: Some(wire_revision(binding.epoch)) }
 }
 
+/// The spec for an update of the fields at `paths`, which are taken from `from`.
+pub fn merged(check: &mut Check, stored: &TenantSpec, from: &v1::TenantSpec, paths: &[String]) -> Option<TenantSpec> {
+    let mut wire = wire_spec(stored);
+    merge(check, &mut wire, from, paths)?;
+    let spec = spec_at(check, At::Top("spec"), Some(stored.name.clone()), &wire)?;
+    Some(if stored.labels.is_given() && wire.labels.is_empty() { TenantSpec { labels: Labels::removal(), ..spec } } else { spec })
+}
+
 /// Copies the fields at `paths` from `from` to `into`. Paths may begin with `spec.`.
 pub fn merge(check: &mut Check, into: &mut v1::TenantSpec, from: &v1::TenantSpec, paths: &[String]) -> Option<()> {
     let at = At::Top("update_mask");
@@ -311,6 +330,8 @@ pub fn merge(check: &mut Check, into: &mut v1::TenantSpec, from: &v1::TenantSpec
 
 fn merge_field(into: &mut v1::TenantSpec, from: &v1::TenantSpec, path: &str) -> Option<()> {
     match path {
+        "*" => into.clone_from(from),
+        "labels" => into.labels.clone_from(&from.labels),
         "owner" => into.owner.clone_from(&from.owner),
         "class" => into.class.clone_from(&from.class),
         "version" => into.version.clone_from(&from.version),

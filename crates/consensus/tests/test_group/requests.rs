@@ -102,6 +102,7 @@ pub fn place(number: u64, wait: bool) -> Request {
         deletion_protection: false,
         deny_egress: false,
         sleep_after: None,
+        labels: Default::default(),
         spare: None,
         adoption: None,
         backup: None,

@@ -89,11 +89,12 @@ pub(super) fn check_class_in(state: &State, version: &ClassVersion, with: Compar
     if found.is_empty() { Ok(()) } else { Err(findings(found)) }
 }
 
-/// Refuses values that the tenant's class does not accept, a class that does not exist, and an idle time that older replicas do not know.
+/// Refuses values that the tenant's class does not accept, a class that does not exist, and an idle time or labels that older replicas do not know.
 ///
 /// # Errors
 /// `INVALID_ARGUMENT` with every violation, `NOT_FOUND` for the class.
 pub(super) async fn check_values(context: &Context, spec: &TenantSpec) -> Result<(), ApiError> {
+    context.check_level(FeatureLevel::BACKENDS, "spec.labels", spec.labels.is_given()).await?;
     if spec.sleep_after.is_some() && context.state(false).await?.level() < FeatureLevel::SLEEP {
         check_level(&*context.state(true).await?, "spec.sleep_after")?;
     }

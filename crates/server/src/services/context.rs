@@ -7,9 +7,10 @@ use roadstead_api::v1;
 use roadstead_core::model::{
     Ask, Done, FeatureLevel, Millis, Name, Outcome, Principal, Rejection, Request, RequestId, Retry, Revision, TenantId, Timestamp,
 };
+use roadstead_core::rules::check_level;
 use roadstead_core::state::State;
 use roadstead_wire::errors::{ApiError, RETRY_SOON, rejection_error};
-use roadstead_wire::values::cluster_names;
+use roadstead_wire::values::{cluster_names, refused};
 use tokio::sync::Semaphore;
 use tonic::Code;
 use tracing::info;
@@ -106,11 +107,39 @@ impl Context {
         done.await.unwrap_or_else(|error| Err(ApiError::internal(error.to_string())))
     }
 
+    /// Refuses a field that is used below its feature level. The leader may be older, and would then misread the request.
+    ///
+    /// # Errors
+    /// `INVALID_ARGUMENT`, or `UNAVAILABLE`.
+    pub(super) async fn check_level(&self, needed: FeatureLevel, field: &str, is_used: bool) -> Result<(), ApiError> {
+        if !is_used || self.has_level(needed).await? {
+            return Ok(());
+        }
+        let state = self.state(false).await?;
+        check_level(&state, needed, field, true).map_err(|rejection| refused(&state, &rejection))
+    }
+
+    /// Refuses a caller's own key until all replicas know such keys.
+    pub(super) async fn check_request_id(&self, id: RequestId) -> Result<(), ApiError> {
+        if !id.is_key() || self.has_level(FeatureLevel::BACKENDS).await? {
+            return Ok(());
+        }
+        Err(ApiError::invalid("request_id", "must be a UUIDv7 in lower case until all replicas are upgraded"))
+    }
+
+    /// Asks the leader only if this replica has a lower level.
+    async fn has_level(&self, level: FeatureLevel) -> Result<bool, ApiError> {
+        Ok(self.state(false).await?.level() >= level || self.state(true).await?.level() >= level)
+    }
+
     /// Submits a request and waits for its outcome.
     ///
     /// # Errors
     /// The rejection, or the reason why there is no outcome.
     pub async fn submit(&self, principal: &Principal, retry: Option<Retry>, ask: Ask) -> Result<(Done, Revision), ApiError> {
+        if let Some(retry) = retry {
+            self.check_request_id(retry.id).await?;
+        }
         let request = Request { principal: principal.clone(), retry, ask };
         match self.handle.submit(request).await {
             Ok((Outcome::Done(done), revision)) => Ok((done, revision)),
@@ -187,7 +216,7 @@ pub fn submit_error(error: &SubmitError, retry: Option<Retry>) -> ApiError {
         SubmitError::Refused { .. } => ApiError::new(Code::FailedPrecondition, "REFUSED", message),
     };
     match retry {
-        Some(Retry { id: RequestId(id), .. }) => api_error.with("request_id", Uuid::from_u128(id)),
-        None => api_error,
+        Some(Retry { id, .. }) if !id.is_key() => api_error.with("request_id", Uuid::from_u128(id.0)),
+        Some(_) | None => api_error,
     }
 }

@@ -16,6 +16,8 @@ use crate::pages::Continued;
 pub const DEFAULT_PAGE: usize = 500;
 /// The most items on a page.
 pub const MAX_PAGE: u32 = 5000;
+/// The size in bytes at which a page ends early: half of what clients accept by default.
+pub(super) const MAX_PAGE_BYTES: usize = 2 << 20;
 
 /// One page that a caller requests.
 pub(super) struct PageRequest {

@@ -145,9 +145,11 @@ impl PlaceStream {
         if place.dry_run {
             return Err(ApiError::invalid("place.dry_run", "is not allowed in a stream; use PlaceTenant or SimulatePlacement"));
         }
-        let PlaceRequest { retry, mut spec, wait } = PlaceRequest::check(&ChangeCall::new(self.access.clone(), place))?;
+        let PlaceRequest { retry, mut spec, wait } =
+            PlaceRequest::check(&self.context, &ChangeCall::new(self.access.clone(), place)).await?;
         confine(&self.context, &self.access, &mut spec).await?;
         check_values(&self.context, &spec).await?;
+        self.context.check_request_id(retry.id).await?;
         let principal = self.access.caller().principal.clone();
         Ok((retry, Request { principal, retry: Some(retry), ask: Ask::PlaceTenant { spec, wait } }))
     }

@@ -12,15 +12,17 @@ use roadstead_core::state::State;
 use roadstead_wire::check::{At, Check};
 use roadstead_wire::errors::{ApiError, RETRY_SOON};
 use roadstead_wire::tenant;
+use roadstead_wire::tenant_state::with_state;
 use roadstead_wire::values::{cluster_names, refused, wire_revision};
 use tonic::Code;
+use tracing::info;
 
 use super::change::ChangeCall;
 use super::class_checks::check_values;
 use super::context::Context;
 use super::dry_run::{commit_or_try, try_request};
 use super::new_tenants::check_shared_uid;
-use super::owners::confine;
+use super::owners::{check_own, confine};
 use super::place_request::PlaceRequest;
 use super::place_stream::acknowledgement;
 use super::rollout::with_override;
@@ -30,7 +32,7 @@ use crate::auth::Access;
 const APPLIED_WITHIN: Duration = Duration::from_secs(1);
 
 pub(super) async fn place(context: &Context, call: &ChangeCall<v1::PlaceTenantRequest>) -> Result<v1::PlaceTenantResponse, ApiError> {
-    let PlaceRequest { retry, mut spec, wait } = PlaceRequest::check(call)?;
+    let PlaceRequest { retry, mut spec, wait } = PlaceRequest::check(context, call).await?;
     confine(context, &call.access, &mut spec).await?;
     check_values(context, &spec).await?;
     let ask = Ask::PlaceTenant { spec: spec.clone(), wait };
@@ -120,6 +122,10 @@ pub(super) async fn release(context: &Context, call: &ChangeCall<v1::ReleaseTena
     let ask = context.with_confirmation(access, message.i_know, &name, ask).await?;
     let released = commit_or_try(context, access, retry, ask, message.dry_run).await;
     let revision = released.map_err(|error| with_conflict_hint(error, expected))?;
+    if !message.dry_run {
+        // The tenant's events end with it.
+        info!(principal = %access.caller().principal, tenant = %name, purge = message.purge, "a caller has deleted a tenant");
+    }
     Ok(v1::ReleaseTenantResponse { revision: Some(wire_revision(revision)) })
 }
 
@@ -128,6 +134,7 @@ pub(super) async fn undelete(
     call: &ChangeCall<v1::UndeleteTenantRequest>,
 ) -> Result<v1::UndeleteTenantResponse, ApiError> {
     let (retry, name) = call.check(|check, message| check.name(At::Top("name"), &message.name))?;
+    check_own(context, &call.access, &name).await?;
     context.submit(&call.access.caller().principal, Some(retry), Ask::UndeleteTenant { name: name.clone() }).await?;
     Ok(v1::UndeleteTenantResponse { tenant: Some(current_tenant(context, &name).await?) })
 }
@@ -210,14 +217,14 @@ async fn first_answer(context: &Context, spec: &TenantSpec, done: &Done, revisio
     let Acknowledgement { uid, phase, binding, revision } = acknowledgement(done, revision, &name_of);
     let current = current_tenant(context, &spec.name).await.ok();
     let spare = current.filter(|tenant| tenant.uid == uid).and_then(|tenant| tenant.status?.spare);
-    v1::Tenant {
+    with_state(v1::Tenant {
         name: spec.name.to_string(),
         uid,
         spec: Some(tenant::wire_spec(spec)),
         status: Some(v1::TenantStatus { phase, binding, spare, ..v1::TenantStatus::default() }),
         revision,
         create_time: None,
-    }
+    })
 }
 
 /// The tenant after a change. The read is linearizable, so the tenant is never older than the change.
@@ -240,9 +247,7 @@ async fn merged_spec(
     if paths.is_empty() {
         return Ok((checked_spec(name, wanted)?, tenant.changed));
     }
-    let mut merged = tenant::wire_spec(&tenant.spec);
-    Check::all(|check| tenant::merge(check, &mut merged, wanted, paths))?;
-    Ok((checked_spec(name, &merged)?, tenant.changed))
+    Ok((Check::all(|check| tenant::merged(check, &tenant.spec, wanted, paths))?, tenant.changed))
 }
 
 fn checked_spec(name: &Name, wire: &v1::TenantSpec) -> Result<TenantSpec, ApiError> {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use prost::Message;
 use roadstead_api::v1;
 use roadstead_core::decide::{WhatIf, explain_admission, headroom_to_keep};
-use roadstead_core::model::{Name, Owner, Phase, Tenant, TenantSpec, places};
+use roadstead_core::model::{EventKind, Name, Owner, Phase, Tenant, TenantSpec, places};
 use roadstead_core::rules::migration::shown_trouble;
 use roadstead_core::rules::{name_refusing_rules, orphan_named, quota_reason};
 use roadstead_core::schedule;
@@ -18,12 +18,10 @@ use roadstead_wire::{capacity, explain, tenant};
 
 use super::class_checks::check_values;
 use super::context::Context;
-use super::listing::PageRequest;
+use super::listing::{MAX_PAGE_BYTES, PageRequest};
 use crate::auth::Access;
 use crate::filter::Filter;
 
-/// The size in bytes at which a page ends early: half of what clients accept by default.
-const MAX_PAGE_BYTES: usize = 2 << 20;
 /// The most tenants of one simulation.
 const MAX_SIMULATED: usize = 1000;
 
@@ -116,7 +114,9 @@ pub(super) async fn events(
     let name = checked_name(&message.name)?;
     let state = context.state(true).await?;
     let tenant = access.find_tenant(&state, &name)?;
-    let (events, truncated) = state.events_of(tenant.id);
+    let (mut events, truncated) = state.events_of(tenant.id);
+    // The reason of a planned move may name tenants of other owners.
+    events.retain(|event| access.only_owners().is_none() || !matches!(event.kind, EventKind::MovePlanned { .. }));
     let names = cluster_names(&state);
     Ok(v1::ListTenantEventsResponse { events: explain::wire_events(&events, &names), truncated })
 }
@@ -155,6 +155,7 @@ fn page(state: &State, access: &Access, filter: &Filter, after: Option<&str>, si
     };
     let later = |tenant: &Tenant| after.is_none_or(|after| tenant.spec.name.as_str() > after);
     let indexed: Vec<Tenant> = match (&owners, cluster_name) {
+        _ if let Some(hostname) = &filter.hostname => state.tenants_with_hostname(hostname).collect(),
         (Some(owners), _) => owners.iter().flat_map(|owner| state.tenants_of_owner(owner)).collect(),
         (None, Some(_)) => cluster.into_iter().flat_map(|cluster| state.tenants_of_cluster(cluster)).collect(),
         (None, None) if filter.spare == Some(true) => state.spares().collect(),

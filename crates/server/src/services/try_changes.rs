@@ -93,12 +93,17 @@ impl DryRun {
     }
 
     fn update_tenant(&mut self, message: &v1::UpdateTenantRequest, level: FeatureLevel) -> Result<v1::ChangeResult, ApiError> {
-        if message.update_mask.as_ref().is_some_and(|mask| !mask.paths.is_empty()) {
-            return Err(ApiError::invalid("update_mask", "must be empty in TryChanges: send the whole spec"));
+        let paths = message.update_mask.as_ref().map(|mask| &mask.paths[..]).unwrap_or_default();
+        if !paths.is_empty() && paths != ["*"] {
+            return Err(ApiError::invalid("update_mask", "must be empty or `*` in TryChanges: send the whole spec"));
         }
+        let stored = self.copy.state.tenant(&message.name).filter(|_| !paths.is_empty());
         let (expected, spec) = Check::all(|check| {
             let expected = check.expected_revision(message.expected_revision.as_ref());
-            expected.zip(tenant::spec(check, &message.name, message.spec.as_ref()))
+            expected.zip(match stored.as_ref().zip(message.spec.as_ref()) {
+                Some((stored, wanted)) => tenant::merged(check, &stored.spec, wanted, paths),
+                None => tenant::spec(check, &message.name, message.spec.as_ref()),
+            })
         })?;
         self.change_tenant(spec, |spec| {
             let ask = Ask::UpdateTenant { spec, expected };

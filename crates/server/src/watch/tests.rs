@@ -49,6 +49,7 @@ pub(super) fn tenant(number: u64) -> Arc<Tenant> {
         deletion_protection: false,
         deny_egress: false,
         sleep_after: None,
+        labels: Default::default(),
         spare: None,
         adoption: None,
         backup: None,

@@ -41,8 +41,7 @@ async fn retry_through_another_replica_gets_the_first_answer() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn invalid_and_expired_request_ids_are_refused() {
     let mut world = World::with_clusters(1, 1).await;
-    let v4 = "936da01f-9abd-4d9d-80c7-02af85c822a8".to_owned();
-    for bad in [v4, "1".to_owned(), new_id().to_uppercase(), "01890a5d-ac96-774b-bcce-b302099a805".to_owned()] {
+    for bad in ["x".repeat(129), "a\tb".to_owned(), "é".to_owned(), "fffffff0-0000-7000-8000-000000000001".to_owned()] {
         let request = v1::PlaceTenantRequest { request_id: bad.clone(), ..place("anvils", "acme") };
         assert_eq!(fields(&world.placement.place_tenant(request).await.unwrap_err()), ["request_id"], "{bad}");
     }

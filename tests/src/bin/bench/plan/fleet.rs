@@ -187,6 +187,7 @@ fn tenant(name: String, shape: Shape, region: usize) -> Result<TenantSpec> {
         adoption: None,
         backup: None,
         sleep_after: None,
+        labels: Default::default(),
         spare: None,
         deadline: None,
         constraints: Arc::new(Constraints { regions, ..Constraints::default() }),

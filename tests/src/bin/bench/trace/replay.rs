@@ -99,6 +99,7 @@ impl Fleet {
             adoption: None,
             backup: None,
             sleep_after: None,
+            labels: Default::default(),
             spare: None,
             deadline: None,
             constraints: Arc::new(Constraints::default()),

@@ -170,6 +170,7 @@ impl Tenants {
             adoption: None,
             backup: None,
             sleep_after: None,
+            labels: Default::default(),
             spare: None,
             deadline: None,
             constraints,

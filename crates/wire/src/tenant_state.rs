@@ -1,0 +1,66 @@
+//! The state of a tenant in one word. The service sends it, and clients of older services compute it here.
+
+use roadstead_api::v1::trouble::Kind;
+use roadstead_api::v1::{self, Desired, MigrationStage, Phase, TenantState};
+
+/// The state that the service has sent, or else the state that follows from the other fields.
+#[must_use]
+pub fn state_of(tenant: &v1::Tenant) -> TenantState {
+    match tenant.status.as_ref().map(v1::TenantStatus::state) {
+        None | Some(TenantState::Unspecified) => derive(tenant),
+        Some(sent) => sent,
+    }
+}
+
+/// Sets the state. Call it after all other fields are set.
+#[must_use]
+pub fn with_state(mut tenant: v1::Tenant) -> v1::Tenant {
+    let state = derive(&tenant);
+    tenant.status.get_or_insert_default().set_state(state);
+    tenant
+}
+
+/// Whether a tenant runs or sleeps without trouble, or is stopped as its spec says. In a silent cluster, and until all clusters have reported
+/// after a restore, this is unknown.
+#[must_use]
+pub fn has_desired_state(tenant: &v1::Tenant) -> bool {
+    let Some(status) = tenant.status.as_ref().filter(|status| !status.cluster_silent && !status.restoring) else { return false };
+    match state_of(tenant) {
+        TenantState::Running | TenantState::Asleep => status.trouble.as_ref().is_none_or(|trouble| trouble.kind() == Kind::Warning),
+        // In these stages of a move, the phase is `Placed` although processes may still run.
+        TenantState::Hibernated | TenantState::Archived => {
+            !matches!(status.r#move.as_ref().map(v1::TenantMove::stage), Some(MigrationStage::Quiesce | MigrationStage::Activate))
+        }
+        TenantState::Unspecified
+        | TenantState::Pending
+        | TenantState::Placed
+        | TenantState::Stopping
+        | TenantState::Releasing
+        | TenantState::Retained
+        | TenantState::Purging => false,
+    }
+}
+
+fn derive(tenant: &v1::Tenant) -> TenantState {
+    let Some(status) = &tenant.status else { return TenantState::Unspecified };
+    let stopped = match tenant.spec.as_ref().map(v1::TenantSpec::desired).unwrap_or_default() {
+        Desired::Unspecified | Desired::Running => None,
+        Desired::Hibernated => Some(TenantState::Hibernated),
+        Desired::Archived => Some(TenantState::Archived),
+    };
+    // Neither a loss nor a warning prevents a tenant from stopping.
+    let can_stop =
+        matches!(status.trouble.as_ref().map(v1::Trouble::kind), None | Some(Kind::VolumeLost | Kind::SecretLost | Kind::Warning));
+    match (status.phase(), stopped) {
+        (Phase::Running, None) if status.sleep.is_some_and(|sleep| sleep.asleep) => TenantState::Asleep,
+        (Phase::Running, None) => TenantState::Running,
+        (Phase::Placed, None) => TenantState::Placed,
+        (Phase::Placed, Some(stopped)) if can_stop => stopped,
+        (Phase::Placed | Phase::Running, Some(_)) => TenantState::Stopping,
+        (Phase::Unspecified, _) => TenantState::Unspecified,
+        (Phase::Pending, _) => TenantState::Pending,
+        (Phase::Releasing, _) => TenantState::Releasing,
+        (Phase::Retained, _) => TenantState::Retained,
+        (Phase::Purging, _) => TenantState::Purging,
+    }
+}
