@@ -1,6 +1,7 @@
 //! Runs the commands as processes against a real replica, and checks their effects, messages and exit codes.
 
 mod applying;
+mod billing;
 mod grammar;
 mod joining;
 mod planning;

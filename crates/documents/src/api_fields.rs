@@ -1,7 +1,8 @@
 //! Translates the paths of fields in the service's refusals into the paths that documents have.
 
 /// The beginnings of paths in requests, and in documents. Other paths belong to no document.
-const ROOTS: [(&str, &str); 9] = [
+const ROOTS: [(&str, &str); 10] = [
+    ("spec.labels", "metadata.labels"),
     ("spec.", "spec."),
     ("policy.spec.", "spec."),
     ("pool.spec.", "spec."),

@@ -68,6 +68,9 @@ impl Change {
                 if is_default(&spec.moves) && current.as_ref().is_some_and(lacks_moves) {
                     wire.moves = None;
                 }
+                if let (None, Some(Object::Policy(stored))) = (spec.usage_months, current) {
+                    wire.usage_months = stored.spec.as_ref().and_then(|it| it.usage_months);
+                }
                 Object::Policy(v1::Policy { spec: Some(wire), revision: None })
             }
             (Spec::Pool(spec), current) => {
@@ -93,6 +96,9 @@ impl Change {
                 let mut wire = v1::TenantSpec::from(&**spec);
                 if let (None, Some(Object::Tenant(stored))) = (&spec.namespace, current) {
                     wire.namespace = stored.spec.as_ref().map(|it| it.namespace.clone()).unwrap_or_default();
+                }
+                if let (None, Some(Object::Tenant(stored))) = (&spec.labels, current) {
+                    wire.labels = stored.spec.as_ref().map(|it| it.labels.clone()).unwrap_or_default();
                 }
                 Object::Tenant(Box::new(v1::Tenant { name, spec: Some(wire), ..v1::Tenant::default() }))
             }

@@ -1,5 +1,6 @@
 //! The kinds of documents, and the envelope that all of them have.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use schemars::JsonSchema;
@@ -101,6 +102,9 @@ impl fmt::Display for Kind {
 pub struct Metadata {
     /// Name, unique among objects of the same kind.
     pub name: Label,
+    /// Labels of a tenant, for filters, cohorts and usage. If omitted, the tenant keeps its labels; `{}` removes them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub labels: Option<BTreeMap<String, String>>,
     /// UID. The server sets this field; `apply` ignores it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub uid: Option<String>,

@@ -13,10 +13,11 @@ use serde::Deserialize;
 use crate::backup::StoreSpec;
 use crate::class::ClassSpec;
 use crate::cluster::ClusterSpec;
-use crate::document::{API_VERSION, Document, Envelope, Kind, LIST_KIND, POLICY_NAME, Spec};
+use crate::document::{API_VERSION, Document, Envelope, Kind, LIST_KIND, Metadata, POLICY_NAME, Spec};
 use crate::findings::Findings;
 use crate::policy::PolicySpec;
 use crate::pool::PoolSpec;
+use crate::quantity::Label;
 use crate::read::{from_node, shortened};
 use crate::template::CheckJoin;
 use crate::tenant::{ClassRef, TenantSpec};
@@ -301,17 +302,20 @@ fn key_on_line(line: &str) -> String {
 
 fn read_document(source: &Source, node: Node, check_join: CheckJoin) -> Result<Loaded, Vec<Problem>> {
     let kind = kind_of(source, &node)?;
-    let (name, mut spec) = match kind {
-        Kind::Policy => read_kind::<PolicySpec>(source, &node).map(|(name, spec)| (name, Spec::Policy(spec))),
-        Kind::Pool => read_kind::<PoolSpec>(source, &node).map(|(name, spec)| (name, Spec::Pool(spec))),
-        Kind::Store => read_kind::<StoreSpec>(source, &node).map(|(name, spec)| (name, Spec::Store(spec))),
-        Kind::Class => read_kind::<ClassSpec>(source, &node).map(|(name, spec)| (name, Spec::Class(Box::new(spec)))),
-        Kind::Cluster => read_kind::<ClusterSpec>(source, &node).map(|(name, spec)| (name, Spec::Cluster(Box::new(spec)))),
-        Kind::Window => read_kind::<WindowSpec>(source, &node).map(|(name, spec)| (name, Spec::Window(spec))),
-        Kind::Tenant => read_kind::<TenantSpec>(source, &node).map(|(name, spec)| (name, Spec::Tenant(Box::new(spec)))),
+    let (Metadata { name: Label(name), labels, .. }, mut spec) = match kind {
+        Kind::Policy => read_kind::<PolicySpec>(source, &node).map(|(metadata, spec)| (metadata, Spec::Policy(spec))),
+        Kind::Pool => read_kind::<PoolSpec>(source, &node).map(|(metadata, spec)| (metadata, Spec::Pool(spec))),
+        Kind::Store => read_kind::<StoreSpec>(source, &node).map(|(metadata, spec)| (metadata, Spec::Store(spec))),
+        Kind::Class => read_kind::<ClassSpec>(source, &node).map(|(metadata, spec)| (metadata, Spec::Class(Box::new(spec)))),
+        Kind::Cluster => read_kind::<ClusterSpec>(source, &node).map(|(metadata, spec)| (metadata, Spec::Cluster(Box::new(spec)))),
+        Kind::Window => read_kind::<WindowSpec>(source, &node).map(|(metadata, spec)| (metadata, Spec::Window(spec))),
+        Kind::Tenant => read_kind::<TenantSpec>(source, &node).map(|(metadata, spec)| (metadata, Spec::Tenant(Box::new(spec)))),
     }
     .map_err(|problem| vec![problem])?;
     let (mut findings, mut refusals) = (Findings::default(), Vec::new());
+    if labels.is_some() && kind != Kind::Tenant {
+        findings.add("metadata.labels", "only a tenant has this field; the labels of a cluster are in `spec.labels`");
+    }
     match &mut spec {
         Spec::Policy(_) if name != POLICY_NAME => {
             findings.add("metadata.name", format!("must be `{POLICY_NAME}`, the name of the only policy"));
@@ -329,7 +333,10 @@ fn read_document(source: &Source, node: Node, check_join: CheckJoin) -> Result<L
             refusals = class.check(&name, &mut findings);
         }
         Spec::Cluster(cluster) => cluster.check(&mut findings),
-        Spec::Tenant(tenant) => tenant.check(&mut findings),
+        Spec::Tenant(tenant) => {
+            tenant.labels = labels;
+            tenant.check(&mut findings);
+        }
     }
     let mut loaded = Loaded { document: Document { name, spec }, file: source.file.clone(), node, refusals: Vec::new() };
     loaded.refusals = refusals.into_iter().map(|Finding { field, problem }| loaded.problem(&field, problem)).collect();
@@ -364,10 +371,10 @@ fn kind_of(source: &Source, node: &Node) -> Result<Kind, Vec<Problem>> {
     }
 }
 
-fn read_kind<'de, S: Deserialize<'de>>(source: &Source, node: &'de Node) -> Result<(String, S), Problem> {
+fn read_kind<'de, S: Deserialize<'de>>(source: &Source, node: &'de Node) -> Result<(Metadata, S), Problem> {
     let envelope: Envelope<S> =
         from_node(node).map_err(|error| source.problem(error.place.or(Some(node.place)), error.field(), error.message))?;
-    Ok((envelope.metadata.name.0, envelope.spec))
+    Ok((envelope.metadata, envelope.spec))
 }
 
 fn find_duplicates(loaded: &[Loaded], problems: &mut Vec<Problem>) {

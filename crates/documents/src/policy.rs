@@ -36,6 +36,9 @@ pub struct PolicySpec {
     /// Maximum number of remembered request ids.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_requests: Option<u32>,
+    /// Number of months for which the usage of a month is kept after its end: 13 at first. If omitted, it stays unchanged.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub usage_months: Option<u32>,
     /// How tenants move between clusters.
     #[serde(skip_serializing_if = "is_default")]
     pub moves: Box<MovePolicy>,
@@ -106,6 +109,7 @@ impl From<&PolicySpec> for v1::PolicySpec {
             silent_after: doc.silent_after.map(duration_to_wire),
             request_window: doc.request_window.map(duration_to_wire),
             max_requests: doc.max_requests,
+            usage_months: doc.usage_months,
             moves: Some(doc.moves.whole()),
             plans: Some((&*doc.plans).into()),
         }
@@ -122,6 +126,7 @@ impl From<&v1::PolicySpec> for PolicySpec {
             silent_after: wire.silent_after.as_ref().map(duration_from_wire),
             request_window: wire.request_window.as_ref().map(duration_from_wire),
             max_requests: wire.max_requests,
+            usage_months: wire.usage_months,
             moves: Box::new(wire.moves.as_ref().map(Into::into).unwrap_or_default()),
             plans: Box::new(wire.plans.as_ref().map(Into::into).unwrap_or_default()),
         }

@@ -24,6 +24,9 @@ pub fn of(kind: Kind) -> Value {
         Kind::Tenant => schemars::schema_for!(Envelope<TenantSpec>),
     };
     let mut schema = schema.to_value();
+    if let Some(fields) = schema.pointer_mut("/$defs/Metadata/properties").and_then(Value::as_object_mut).filter(|_| kind != Kind::Tenant) {
+        fields.retain(|field, _| field != "labels");
+    }
     schema["title"] = json!(kind.name());
     schema["$id"] = json!(format!("https://roadstead.dev/schema/v1/{}.json", kind.lower()));
     schema["properties"]["kind"]["const"] = json!(kind.name());

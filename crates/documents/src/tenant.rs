@@ -8,7 +8,7 @@ use roadstead_api::v1;
 use roadstead_class::Class;
 use roadstead_core::model::intent::TenantIntent;
 use roadstead_core::model::sleep::SleepIntent;
-use roadstead_core::model::{self, Adoption, MAX_VALUES_BYTES, Name, Owner};
+use roadstead_core::model::{self, Adoption, Labels, MAX_TENANT_LABELS, MAX_VALUES_BYTES, Name, Owner};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -65,6 +65,9 @@ pub struct TenantSpec {
     /// Rules for the placement.
     #[serde(default, skip_serializing_if = "is_default")]
     pub constraints: Constraints,
+    /// The labels in the metadata of the document. `None` keeps the present labels.
+    #[serde(skip)]
+    pub labels: Option<BTreeMap<String, String>>,
 }
 
 /// Desired state of a tenant.
@@ -119,6 +122,14 @@ impl TenantSpec {
         let values = self.values_text().len();
         if values > MAX_VALUES_BYTES {
             findings.add("spec.values", format!("has {values} bytes as JSON; at most {MAX_VALUES_BYTES} are allowed"));
+        }
+        if self.labels.as_ref().is_some_and(|labels| labels.len() > MAX_TENANT_LABELS) {
+            findings.add("metadata.labels", format!("may have at most {MAX_TENANT_LABELS} entries"));
+        }
+        for (key, value) in self.labels.iter().flatten() {
+            if let Err(rule) = Labels::check(key, value) {
+                findings.add("metadata.labels", format!("`{}`: {rule}", shortened(key)));
+            }
         }
         self.backup.iter().for_each(|policy| policy.check(findings));
         self.sleep.iter().for_each(|sleep| sleep.check(findings));
@@ -191,6 +202,7 @@ impl From<&TenantSpec> for v1::TenantSpec {
             deny_egress: doc.deny_egress,
             deadline: doc.deadline.as_deref().and_then(|text| timestamp_to_wire(text).ok()),
             constraints: Some((&doc.constraints).into()),
+            labels: doc.labels.clone().unwrap_or_default(),
         }
     }
 }
@@ -217,6 +229,7 @@ impl From<&v1::TenantSpec> for TenantSpec {
             deny_egress: wire.deny_egress,
             deadline: wire.deadline.as_ref().map(timestamp_from_wire),
             constraints: wire.constraints.as_ref().map(Into::into).unwrap_or_default(),
+            labels: (!wire.labels.is_empty()).then(|| wire.labels.clone()),
         }
     }
 }

@@ -19,7 +19,13 @@ use crate::output::{print_note, status};
 pub async fn put(client: &Client, change: &Change, mode: ApplyOptions) -> Result<String, Failure> {
     let what = what(change);
     match request(change, mode)? {
-        Request::PutPolicy(request) => Ok(send!(client, &what, fleet, put_policy, request).map(|_| String::new())?),
+        Request::PutPolicy(request) => {
+            let has_months = |policy: Option<&v1::Policy>| policy.and_then(|policy| policy.spec.as_ref()?.usage_months).is_some();
+            let is_stated = has_months(request.policy.as_ref());
+            let stored = send!(client, &what, fleet, put_policy, request)?.policy;
+            warn_if_ignored(&what, "usageMonths", is_stated && !has_months(stored.as_ref()));
+            Ok(String::new())
+        }
         Request::PutPool(request) => {
             let is_stated = has_goal_or_isolation(request.pool.as_ref());
             let has_share = has_sleep_share(request.pool.as_ref());
@@ -98,7 +104,7 @@ pub(super) fn request(change: &Change, mode: ApplyOptions) -> Result<Request, Fa
             request_id,
             name: tenant.name,
             spec: tenant.spec,
-            update_mask: None,
+            update_mask: removes_labels(change).then(|| prost_types::FieldMask { paths: vec!["*".to_owned()] }),
             expected_revision,
             dry_run,
             i_know: mode.i_know,
@@ -111,12 +117,21 @@ pub(super) fn request(change: &Change, mode: ApplyOptions) -> Result<Request, Fa
     })
 }
 
+pub(crate) fn has_labels(tenant: &v1::Tenant) -> bool {
+    tenant.spec.as_ref().is_some_and(|spec| !spec.labels.is_empty())
+}
+
+/// Whether a change removes a tenant's last label. An update without a mask would keep the labels.
+fn removes_labels(change: &Change) -> bool {
+    matches!((&change.current, &change.desired), (Some(Object::Tenant(now)), Object::Tenant(wanted)) if has_labels(now) && !has_labels(wanted))
+}
+
 fn has_sleep_share(pool: Option<&v1::Pool>) -> bool {
     pool.and_then(|pool| pool.spec.as_ref()?.sleep_share).is_some_and(|share| share != FULL_SHARE)
 }
 
 /// An older service drops the fields that it does not know.
-fn warn_if_ignored(what: &str, field: &str, is_ignored: bool) {
+pub(crate) fn warn_if_ignored(what: &str, field: &str, is_ignored: bool) {
     if is_ignored {
         print_note!("warning: {what}: this service ignores `{field}`; upgrade all replicas first");
     }
@@ -183,6 +198,8 @@ fn place_in_answer(change: &Change, tenant: Option<v1::Tenant>) -> String {
     let has_sleep = |tenant: &v1::Tenant| tenant.spec.as_ref().is_some_and(|spec| spec.sleep_after.is_some());
     let is_stated = matches!(&change.desired, Object::Tenant(wanted) if has_sleep(wanted));
     warn_if_ignored(&what(change), "sleep", is_stated && !tenant.as_ref().is_some_and(has_sleep));
+    let is_labelled = matches!(&change.desired, Object::Tenant(wanted) if has_labels(wanted));
+    warn_if_ignored(&what(change), "metadata.labels", is_labelled && !tenant.as_ref().is_some_and(has_labels));
     tenant.and_then(|tenant| tenant.status).map(|status| place_after(change, &status)).unwrap_or_default()
 }
 

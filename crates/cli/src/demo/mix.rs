@@ -40,6 +40,7 @@ fn one(number: usize, owners: usize, random: &mut StdRng) -> DemoTenant {
     let owner = OwnerName(format!("owner-{:05}", random.random_range(0..owners)));
     let name = format!("{class}-{number:05}");
     let mut spec = TenantSpec {
+        labels: None,
         backup: None,
         owner: owner.clone(),
         class: format!("{class}@{}", version_of(class)),

@@ -73,6 +73,7 @@ pub fn document(object: &Object, with_status: bool) -> AnyDocument {
         Object::Tenant(tenant) => {
             let spec = tenant.spec.clone().unwrap_or_default();
             let metadata = Metadata {
+                labels: Some(spec.labels.clone()).filter(|labels| !labels.is_empty()),
                 uid: Some(tenant.uid.clone()).filter(|uid| !uid.is_empty()),
                 created: tenant.create_time.as_ref().map(timestamp_from_wire),
                 ..metadata(&tenant.name, tenant.revision.as_ref())

@@ -30,10 +30,11 @@ pub enum Readable {
     Headroom,
     Forecast,
     Spend,
+    Usage,
 }
 
 /// Every kind with its words: plural, singular, and further spellings.
-const KINDS: [(Readable, &str, &str, &[&str]); 20] = [
+const KINDS: [(Readable, &str, &str, &[&str]); 21] = [
     (Readable::Document(Kind::Policy), "policy", "policy", &["policies"]),
     (Readable::Document(Kind::Pool), "pools", "pool", &[]),
     (Readable::Document(Kind::Store), "stores", "store", &["backupstore", "backupstores"]),
@@ -54,6 +55,7 @@ const KINDS: [(Readable, &str, &str, &[&str]); 20] = [
     (Readable::Headroom, "headroom", "headroom", &[]),
     (Readable::Forecast, "forecast", "forecast", &["forecasts"]),
     (Readable::Spend, "spend", "spend", &[]),
+    (Readable::Usage, "usage", "usage", &[]),
 ];
 
 impl Readable {

@@ -3,6 +3,7 @@
 use clap::Args;
 use roadstead_api::v1;
 use roadstead_client::{Client, request_id, send};
+use roadstead_core::model::Labels;
 use roadstead_documents::constraint::Constraints;
 use roadstead_documents::document::Kind;
 use roadstead_documents::quantity::Label;
@@ -14,7 +15,7 @@ use super::kinds::one_of_kind;
 use super::settling::{last_lines, read_tenants, until_running, until_settled_as_is};
 use super::waiting::WaitFlags;
 use crate::apply::compare::check_not_deleted;
-use crate::apply::put::place_of_new;
+use crate::apply::put::{has_labels, place_of_new, warn_if_ignored};
 use crate::connection::Connection;
 use crate::failure::{Exit, Failure};
 use crate::lookup;
@@ -47,6 +48,9 @@ pub struct Place {
     /// Hostname of the tenant; repeatable.
     #[arg(long = "hostname")]
     hostnames: Vec<String>,
+    /// Label of the tenant, for filters, cohorts and usage; repeatable.
+    #[arg(long = "label", value_name = "KEY=VALUE", value_parser = Labels::parse_pair)]
+    labels: Vec<(String, String)>,
     /// Allow this region; repeatable.
     #[arg(long = "region")]
     regions: Vec<String>,
@@ -99,6 +103,11 @@ impl Place {
             Ok(answer) => answer,
             Err(failure) => return Err(self.explained(&client, &name, failure).await),
         };
+        warn_if_ignored(
+            &format!("place tenant/{name}"),
+            "--label",
+            !self.labels.is_empty() && !answer.tenant.as_ref().is_some_and(has_labels),
+        );
         let status = answer.tenant.and_then(|tenant| tenant.status).unwrap_or_default();
         let dry = if self.dry_run { " (dry run)" } else { "" };
         out(&format!("tenant/{name} {}{dry}\n", place_of_new(&status)));
@@ -182,6 +191,7 @@ impl Place {
             version: self.class.version.clone(),
             values_json: if values.is_empty() { String::new() } else { Value::Object(values).to_string() },
             hostnames: self.hostnames.clone(),
+            labels: self.labels.iter().cloned().collect(),
             priority: self.priority,
             constraints: Some((&constraints).into()),
             ..v1::TenantSpec::default()

@@ -139,7 +139,8 @@ pub(super) async fn try_changes(client: &Client, all: &[String], changed: &BTree
     let wake = async |(name, tenant): (String, Option<v1::Tenant>)| {
         let Some(sleep) = tenant.and_then(|tenant| tenant.status?.sleep) else { return Ok(None) };
         let is_waking = sleep.order() == v1::SleepOrder::Wake;
-        if changed.contains(&name) || is_waking || sleep.asleep && was_changed_asleep(client, &name).await? {
+        let is_changed = changed.contains(&name) && !was_only_labelled(client, &name).await?;
+        if is_changed || is_waking || sleep.asleep && was_changed_asleep(client, &name).await? {
             return order(client, &name, v1::SleepOrder::Wake, false).await.map(|()| Some(name));
         }
         Ok(None)
@@ -147,6 +148,13 @@ pub(super) async fn try_changes(client: &Client, all: &[String], changed: &BTree
     let woken = stream::iter(read_tenants(client, &all.iter().cloned().collect()).await?).map(wake).buffered(CALLS_AT_ONCE);
     let sleepers: Vec<String> = woken.try_collect::<Vec<_>>().await?.into_iter().flatten().collect();
     if sleepers.is_empty() { Ok(()) } else { until_answered(client, &sleepers, waiting).await }
+}
+
+/// Whether the last change of a tenant has changed only its labels, which no pod sees.
+async fn was_only_labelled(client: &Client, name: &str) -> Result<bool, Failure> {
+    let events = super::events::since(client, name, None).await?;
+    let last = events.iter().rfind(|event| matches!(event.kind.as_str(), "labelled" | "updated" | "secret-set" | "secret-deleted"));
+    Ok(last.is_some_and(|event| event.kind == "labelled"))
 }
 
 /// Whether a caller has changed a tenant since it last fell asleep. A roll-out has proved its version with other tenants.

@@ -82,7 +82,8 @@ fn conditions(kind: Readable) -> &'static [Condition] {
         | Readable::Candidate
         | Readable::Headroom
         | Readable::Forecast
-        | Readable::Spend => &[],
+        | Readable::Spend
+        | Readable::Usage => &[],
     }
 }
 

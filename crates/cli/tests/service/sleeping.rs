@@ -32,6 +32,17 @@ async fn sleep_answered_with(service: &Service, activity: Activity) -> Ran {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn waiting_for_a_change_of_labels_wakes_no_sleeper() {
+    let service = one_tenant().await;
+    report(&service, "shop", Activity::Asleep).await;
+    let document = service.line("get tenant shop -o yaml").await.out.replacen("metadata:\n", "metadata:\n  labels: {plan: pro}\n", 1);
+    service.with_input("apply --wait", &document).await.exits(0).says("configured");
+    let sleep = service.json("get tenant shop").await["status"]["sleep"].take();
+    assert!(sleep.is_object() && sleep.get("order").is_none(), "{sleep}");
+    service.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_tenant_is_put_to_sleep_shown_as_asleep_and_woken() {
     let service = one_tenant().await;
     assert_ne!(service.line("sleep shop").await.says("sleep").code, 0, "its agent has not reported that it may sleep");

@@ -1,6 +1,7 @@
 //! The flags of `get` that select tenants.
 
 use clap::Args;
+use roadstead_core::model::Labels;
 use roadstead_documents::document::Kind;
 
 use crate::failure::Failure;
@@ -21,6 +22,12 @@ pub(super) struct Filters {
     /// Only tenants of this class.
     #[arg(long)]
     class: Option<String>,
+    /// Only tenants with this label; repeatable.
+    #[arg(long = "label", value_name = "KEY=VALUE", value_parser = Labels::parse_pair)]
+    pub(super) labels: Vec<(String, String)>,
+    /// Only tenants with this hostname.
+    #[arg(long)]
+    hostname: Option<String>,
     /// Only tenants whose PHASE begins with this word.
     #[arg(long, ignore_case = true, value_parser = PHASES)]
     pub(super) phase: Option<String>,
@@ -50,6 +57,8 @@ impl Filters {
             ("--owner", self.owner.is_some()),
             ("--cluster", self.cluster.is_some()),
             ("--class", self.class.is_some()),
+            ("--label", !self.labels.is_empty()),
+            ("--hostname", self.hostname.is_some()),
             ("--phase", self.phase.is_some()),
             ("--misplaced", self.misplaced),
             ("--in-trouble", self.in_trouble),
@@ -62,7 +71,8 @@ impl Filters {
     /// Refuses a filter that would have no effect on a group of targets.
     pub(super) fn check(&self, targets: &[Target]) -> Result<(), Failure> {
         let kind = targets[0].kind;
-        let Some(given) = self.given().find(|flag| kind != Readable::Migration || *flag != "--cluster") else { return Ok(()) };
+        let applies = |flag: &str| matches!((kind, flag), (Readable::Migration, "--cluster") | (Readable::Usage, "--owner" | "--label"));
+        let Some(given) = self.given().find(|flag| !applies(flag)) else { return Ok(()) };
         match kind {
             Readable::Route => Ok(()),
             Readable::Document(_) => self.check_documents(given, targets),
@@ -70,6 +80,7 @@ impl Filters {
                 Err(Failure::usage(format!("{given} does not apply to migrations"))
                     .hint("--cluster selects migrations from and to a cluster"))
             }
+            Readable::Usage => Err(Failure::usage(format!("{given} does not apply to usage")).hint("use --owner, --label or --month")),
             _ => Err(Failure::usage(format!("{given} does not apply to `roadstead get {}`: it has no filters", kind.plural()))),
         }
     }
@@ -95,6 +106,8 @@ impl Filters {
         let fields = [("owner", self.owner.as_deref()), ("cluster", self.cluster.as_deref()), ("class", class), ("version", version)];
         let quoted = |(name, value): (&str, Option<&str>)| value.map(|value| format!("{name} = \"{}\"", value.replace('"', "")));
         let mut terms: Vec<String> = fields.into_iter().filter_map(quoted).collect();
+        terms.extend(quoted(("hostname", self.hostname.as_deref())));
+        terms.extend(self.labels.iter().map(|(key, value)| format!("label.{key} = \"{value}\"")));
         let phase = self.phase.as_ref().map(|phase| phase.to_ascii_uppercase());
         match phase.as_deref() {
             None | Some("STOPPING") => {}

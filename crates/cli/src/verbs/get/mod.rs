@@ -1,14 +1,16 @@
 //! `get`: lists objects of every kind.
 //!
-//! Modules in reading order: this module (arguments, and which module reads which kind), `filters`, `documents`, `candidates`, `changes`
-//! (`--watch`).
+//! Modules in reading order: this module (arguments, and which module reads which kind), `filters`, `documents`, `candidates`, `usage`,
+//! `changes` (`--watch`).
 
 mod filters;
 mod documents;
 mod candidates;
+mod usage;
 mod changes;
 
-use clap::Args;
+use clap::builder::PossibleValue;
+use clap::{Args, ValueEnum};
 use roadstead_client::Client;
 
 use self::filters::Filters;
@@ -16,7 +18,6 @@ use super::kinds::{Readable, Target, Word, targets};
 use super::{backup, capacity, moves, plans, rollout, routes, secret, spares};
 use crate::connection::{Connection, Management};
 use crate::failure::{BatchResult, Failure};
-use crate::output::flags::Output;
 use crate::output::listing::{Listing, Style};
 use crate::output::{Format, out};
 
@@ -27,6 +28,8 @@ use crate::output::{Format, out};
   roadstead get tenants --owner acme-gmbh --phase pending
   roadstead get tenants --phase hibernated
   roadstead get tenants --phase asleep
+  roadstead get tenants --label plan=pro
+  roadstead get tenants --hostname shop.acme.example
   roadstead get spares                            # ready for new tenants
   roadstead get tenants --in-trouble -o wide      # with the causes
   roadstead get tenant acme -o yaml > acme.yaml   # `apply -f` accepts it
@@ -42,6 +45,7 @@ use crate::output::{Format, out};
   roadstead get forecast                          # expected arrivals and growth
   roadstead get orders                            # rented clusters
   roadstead get spend -o json                     # what they cost
+  roadstead get usage --month 2027-01 -o csv      # hours of each tenant
   roadstead get candidates --kube-context hub     # clusters that could join
 
 FULLEST is the largest used share among a cluster's tenant cap and its resources. In documents it is
@@ -51,16 +55,20 @@ Candidates are clusters that have not joined and that other cluster managers lis
 ClusterProfiles (multicluster.x-k8s.io).")]
 pub struct Get {
     /// Kind and names, or KIND/NAME. Kinds: tenants, clusters, pools, classes, windows, policy, migrations, drains, plans, rollouts, orders,
-    /// routes, stores, secrets and backups (of one tenant), spares, candidates, headroom, forecast, spend.
+    /// routes, stores, secrets and backups (of one tenant), spares, candidates, headroom, forecast, spend, usage.
     #[arg(required = true, value_name = "KIND [NAME]", value_parser = Word::Readable, hide_possible_values = true)]
     what: Vec<String>,
-    #[command(flatten)]
-    output: Output,
+    /// Output format.
+    #[arg(short, long, default_value = "table")]
+    output: Shown,
     /// After the list, print every object that changes, until Ctrl-C.
     #[arg(short, long)]
     watch: bool,
     #[command(flatten)]
     filters: Filters,
+    /// The month of `get usage`, as in 2027-01. If omitted: the present month.
+    #[arg(long)]
+    month: Option<String>,
     /// Read from any replica, also without a leader. The answer may be out of date.
     #[arg(long)]
     stale: bool,
@@ -73,15 +81,50 @@ pub struct Get {
     connection: Connection,
 }
 
+/// The formats of all commands, and the format that only usage has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Shown {
+    As(Format),
+    Csv,
+}
+
+impl ValueEnum for Shown {
+    fn value_variants<'a>() -> &'a [Self] {
+        &[
+            Self::As(Format::Table),
+            Self::As(Format::Wide),
+            Self::As(Format::Json),
+            Self::As(Format::Yaml),
+            Self::As(Format::Name),
+            Self::Csv,
+        ]
+    }
+
+    fn to_possible_value(&self) -> Option<PossibleValue> {
+        match self {
+            Self::As(format) => format.to_possible_value(),
+            Self::Csv => Some(PossibleValue::new("csv").help("For spreadsheets; only for usage")),
+        }
+    }
+}
+
 impl Get {
     /// Prints the selected objects.
     ///
     /// # Errors
     /// A kind is unknown, an object does not exist, or a call fails.
     pub async fn run(self) -> Result<(), Failure> {
-        let style = Style { format: self.output.format, headings: !self.no_headers };
-        let query = Query { style, filters: self.filters, stale: self.stale, management: self.management };
+        let format = if let Shown::As(format) = self.output { format } else { Format::Table };
+        let (style, is_csv) = (Style { format, headings: !self.no_headers }, self.output == Shown::Csv);
+        let query = Query { style, is_csv, filters: self.filters, month: self.month, stale: self.stale, management: self.management };
         let targets = targets(&self.what)?;
+        let is_usage = |target: &Target| target.kind == Readable::Usage;
+        if (is_csv || query.month.is_some()) && !targets.iter().all(is_usage) {
+            return Err(Failure::usage("-o csv and --month are for `roadstead get usage`"));
+        }
+        if (self.watch || self.stale) && targets.iter().any(is_usage) {
+            return Err(Failure::usage("--watch and --stale do not apply to `roadstead get usage`"));
+        }
         match &query.groups(&targets)?[..] {
             [group] if self.watch => query.watch(&self.connection.connect()?, group).await,
             _ if self.watch => Err(Failure::usage("these kinds cannot be watched together").hint("watch each kind in a separate command")),
@@ -93,7 +136,9 @@ impl Get {
 /// How objects are read and printed.
 pub(super) struct Query {
     style: Style,
+    is_csv: bool,
     filters: Filters,
+    month: Option<String>,
     stale: bool,
     management: Management,
 }
@@ -101,7 +146,14 @@ pub(super) struct Query {
 impl Query {
     /// A query without filters.
     pub(super) fn of(format: Format, management: &Management) -> Self {
-        Self { style: Style { format, headings: true }, filters: Filters::default(), stale: false, management: management.clone() }
+        Self {
+            style: Style { format, headings: true },
+            is_csv: false,
+            filters: Filters::default(),
+            month: None,
+            stale: false,
+            management: management.clone(),
+        }
     }
 
     /// Splits targets into the groups that are listed together: documents, or objects of one other kind. Refuses flags that do not apply.
@@ -162,6 +214,7 @@ impl Query {
             }
             Readable::Forecast => capacity::forecast(client, stale, style).await,
             Readable::Spend => capacity::spend(client, stale, style).await,
+            Readable::Usage => self.usage(client, &names).await,
         }
     }
 }

@@ -137,7 +137,7 @@ impl From<&v1::Plan> for PlanDocument {
         Self {
             api_version: API_VERSION,
             kind: "Plan",
-            metadata: Metadata { name: Label(name), uid: None, revision: Some(status::revision(revision.as_ref())), created },
+            metadata: Metadata { name: Label(name), labels: None, uid: None, revision: Some(status::revision(revision.as_ref())), created },
             spec: spec.unwrap_or_default().into(),
             totals: totals.unwrap_or_default().into(),
             clusters: clusters.into_iter().map(Into::into).collect(),

@@ -39,6 +39,7 @@ use crate::verbs::waiting::{WAIT_FLAGS, WaitFlags, Waiting};
   roadstead rollout shop@3.3.0 --dry-run     # cohorts, and skipped tenants
   roadstead rollout shop@3.3.0 --watch       # 5%, then 25%, then all
   roadstead rollout shop@3.3.0 --cohort owner:acme,label:tier=canary,100%
+  roadstead rollout shop@3.3.0 --cohort tenant-label:plan=trial,100%
   roadstead rollout shop@3.3.0 --cohort 50%  # the rest keeps its version
   roadstead rollout status shop
   roadstead rollout undo shop --watch
@@ -58,8 +59,8 @@ pub struct Rollout {
     /// Further words, which are always an error. Without this argument, the parser would complain about `shop` in `rollout stauts shop`.
     #[arg(hide = true)]
     surplus: Vec<String>,
-    /// The stages, in order: a share of all tenants of the class, owner:NAME, or label:KEY=VALUE for a label of the tenants' clusters. If
-    /// omitted: 5%,25%,100%.
+    /// The stages, in order: a share of all tenants of the class, owner:NAME, tenant-label:KEY=VALUE, or label:KEY=VALUE for a label of the
+    /// tenants' clusters. If omitted: 5%,25%,100%.
     #[arg(long, value_delimiter = ',', requires = "class")]
     cohort: Vec<Cohort>,
     /// Change the tenants of only one shard at a time.
