@@ -71,6 +71,7 @@ pub fn check_change(old: &Class, new: &Class) -> Vec<Finding> {
     volumes(old, new, &mut findings);
     crate::drops::check_change(old, new, &mut findings);
     crate::secrets::check_change(&old.template.secrets, &new.template.secrets, &mut findings);
+    crate::published::check_change(&old.template, &new.template, &mut findings);
     // A tenant keeps its own values, and gets the defaults of its class version. Skip values that one of the versions refuses.
     let own_values = std::iter::once(json!({})).chain(examples(old)).chain(examples(new));
     let mut tried = Vec::new();

@@ -11,6 +11,7 @@ use serde_json::Value;
 use crate::digest::hex;
 use crate::given_secret::{GivenContent, GivenSecret};
 use crate::kinds::scales;
+use crate::published::Published;
 use crate::secret_text::{GeneratedValue, SecretText};
 use crate::sleep::SleepSettings;
 
@@ -323,6 +324,8 @@ pub struct Rendered {
     pub gate: Option<Result<GatePlan, String>>,
     /// `None` if the tenant never sleeps. These settings change no object, so they are not part of the digest.
     pub sleep: Option<SleepSettings>,
+    /// What callers may learn about the tenant. Not part of the digest either.
+    pub published: Published,
     /// Processes of the local interpreter by workload.
     pub local: BTreeMap<String, LocalProcess>,
 }

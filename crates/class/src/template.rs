@@ -17,6 +17,7 @@ use crate::kinds::scales;
 use crate::manifests::File;
 use crate::open_ports::{self, OpenPort, Protocol};
 use crate::operator_volumes::{self, OperatorVolume};
+use crate::published::{self, Output};
 use crate::rendered::{CededField, Exec, ReadyCondition, StopPatch, StopStep};
 use crate::secrets::{self, Secrets};
 use crate::sleep::{self, SleepSettings};
@@ -80,6 +81,9 @@ pub(crate) struct Template {
     pub(crate) volumes: volumes::Settings,
     pub(crate) operator_volumes: Vec<OperatorVolume>,
     pub(crate) secrets: Secrets,
+    pub(crate) outputs: BTreeMap<String, Output>,
+    /// Whether clients may read the logs of their tenants.
+    pub(crate) client_logs: bool,
     pub(crate) expose: Option<Expose>,
     pub(crate) open: Vec<OpenPort>,
     pub(crate) egress: Vec<Egress>,
@@ -185,6 +189,8 @@ impl Template {
                 "volumes" => template.volumes = volumes::parse(&field, value, findings),
                 "operatorVolumes" => template.operator_volumes = each(&field, value, findings, operator_volumes::parse),
                 "secrets" => template.secrets = secrets::parse(&field, value, findings),
+                "outputs" => template.outputs = published::parse(&field, value, findings),
+                "clientLogs" => template.client_logs = read(&field, value, findings).unwrap_or_default(),
                 "network" => template.network(&field, value, findings),
                 "podSecurity" => template.pod_security = read(&field, value, findings).unwrap_or_default(),
                 "adopted" => template.is_adopted = read(&field, value, findings).unwrap_or_default(),
@@ -199,6 +205,7 @@ impl Template {
                 _ => findings.add(field, "is an unknown field"),
             }
         }
+        published::check(&template.outputs, &template.secrets, findings);
         template
     }
 

@@ -51,6 +51,12 @@ pub struct ClassSpec {
     /// Secrets that are copied, generated, composed of texts, given by callers, or created in the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secrets: Option<Value>,
+    /// Generated values that a tenant's owner may read, as in `{password: {secret: admin, key: password}}`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub outputs: Option<Value>,
+    /// Whether clients may read the logs of their tenants.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub client_logs: bool,
     /// Exposed services, and allowed traffic.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network: Option<Value>,
@@ -222,6 +228,10 @@ struct Template {
     #[serde(skip_serializing_if = "Option::is_none")]
     secrets: Option<Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    outputs: Option<Value>,
+    #[serde(skip_serializing_if = "is_default")]
+    client_logs: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
     network: Option<Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pod_security: Option<PodSecurity>,
@@ -388,6 +398,8 @@ fn template_of(spec: &ClassSpec) -> String {
         volumes: volumes.filter(|(_, settings)| !is_default(settings)).collect(),
         operator_volumes: spec.operator_volumes.clone(),
         secrets: spec.secrets.clone(),
+        outputs: spec.outputs.clone(),
+        client_logs: spec.client_logs,
         network: spec.network.clone(),
         pod_security: spec.pod_security,
         adopted: spec.adopted,
@@ -438,6 +450,8 @@ impl From<&v1::Class> for ClassSpec {
             retain: wire.retain.as_ref().map(duration_from_wire).unwrap_or_default(),
             operator_volumes: template.operator_volumes,
             secrets: template.secrets,
+            outputs: template.outputs,
+            client_logs: template.client_logs,
             network: template.network,
             pod_security: template.pod_security,
             adopted: template.adopted,

@@ -149,3 +149,10 @@ pub fn tenants_in(state: &State, class: &ClassVersion) -> u32 {
     let spares = spares.filter(|spare| spare.spec.class == class.name && spare.spec.version == class.version).count();
     state.class_use(class.name.as_str(), &class.version).saturating_sub(u32::try_from(spares).unwrap_or(u32::MAX))
 }
+
+/// An open port of a class, without addresses.
+#[must_use]
+pub fn wire_port(open: &roadstead_class::PublishedPort) -> v1::OpenPort {
+    let (service, protocol) = (open.service.clone().unwrap_or_default(), open.protocol.to_owned());
+    v1::OpenPort { service, port: open.port.into(), protocol, ..Default::default() }
+}

@@ -50,6 +50,7 @@ use crate::names::{
     ADOPTED_LABEL, EPOCH_LABEL, NAME_LABEL, OWNER_LABEL, SHARD_LABEL, TENANT_LABEL, VOLUME_LABEL, is_label_value, is_object_name,
     namespace_for,
 };
+use crate::published::Published;
 use crate::rendered::{LocalProcess, Manifest, ObjectId, Rendered, SecretSource};
 use crate::site::Site;
 use crate::sleep::SleepSettings;
@@ -119,6 +120,7 @@ fn render_with_budget(budget_factor: u64, class: &Class, tenant: &TenantIntent, 
         deadline: stop_limit("quiesce.deadline", class.template.deadline.as_deref(), &engine, &context)?.filter(|time| time.0 > 0),
         gate: None,
         sleep: sleep_of(class, tenant),
+        published: Published::of(&class.template),
         local: renderer.local(&engine, &values)?,
     };
     let bounds = [renderer.bounds(&objects)?, renderer.open_ports(&engine, &context, &objects)?].concat();

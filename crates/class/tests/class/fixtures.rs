@@ -25,9 +25,20 @@ pub(crate) fn version(name: &str, spec: &Value, files: Vec<(String, String)>) ->
             template["volumes"][volume["name"].as_str().unwrap()][setting] = volume[setting].clone();
         }
     }
-    for field in
-        ["operatorVolumes", "secrets", "network", "podSecurity", "cede", "drops", "ready", "quiesce", "local", "sleep", "personalise"]
-    {
+    for field in [
+        "operatorVolumes",
+        "secrets",
+        "outputs",
+        "network",
+        "podSecurity",
+        "cede",
+        "drops",
+        "ready",
+        "quiesce",
+        "local",
+        "sleep",
+        "personalise",
+    ] {
         if let Some(value) = spec.get(field) {
             template[field] = value.clone();
         }

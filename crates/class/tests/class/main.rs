@@ -18,6 +18,7 @@ mod survey;
 mod gates;
 mod given_secrets;
 mod https;
+mod published;
 mod budgets;
 mod refusals;
 mod outside_namespace;
