@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::time::Duration;
 
-use roadstead_api::v1::{ObjectDiff, TenantNotice};
-use roadstead_class::Rendered;
+use roadstead_api::v1::{GetAddressesResponse, GetLogsRequest, GetLogsResponse, ObjectDiff, TenantNotice};
+use roadstead_class::{Rendered, SecretPlan};
 use roadstead_core::model::backup::StoreSpec;
 use roadstead_core::model::intent::VolumeIntent;
 use roadstead_core::model::migration::GateState;
@@ -20,6 +20,7 @@ use tokio::sync::watch;
 
 use crate::backup::{Credentials, TenantData};
 use crate::copier::{Copier, CopyPart, Reach};
+use crate::instance::{GeneratedValue, Unanswered};
 
 /// How long a container or process without a probe may need to start. See [`TenantSeen::may_crash_at_start`].
 pub(crate) const UNPROBED_START: Duration = Duration::from_secs(120);
@@ -152,6 +153,35 @@ pub trait Interpreter: Clone + Send + Sync + 'static {
     /// Returns messages for operators about problems that the tenant would have. These problems are not visible in the diff of its objects.
     fn diff_notes(&self, _tenant: &DesiredTenant) -> impl Future<Output = Vec<String>> + Send {
         std::future::ready(Vec::new())
+    }
+
+    /// Finds the URLs of a tenant, and the outside addresses of its open ports.
+    ///
+    /// # Errors
+    /// The tenant cannot be rendered, or a request fails.
+    fn addresses(&self, _tenant: &DesiredTenant) -> impl Future<Output = Result<GetAddressesResponse, Unanswered>> + Send {
+        std::future::ready(Err(Failed::Refused("this kind of cluster has no addresses".to_owned()).into()))
+    }
+
+    /// Reads one key of a secret that the tenant's class generates.
+    ///
+    /// # Errors
+    /// The secret does not exist yet, is lost, or cannot be read.
+    fn generated_value(
+        &self,
+        _tenant: &DesiredTenant,
+        _plan: &SecretPlan,
+        _key: &str,
+    ) -> impl Future<Output = Result<GeneratedValue, Unanswered>> + Send {
+        std::future::ready(Err(Failed::Refused("this kind of cluster has no secrets".to_owned()).into()))
+    }
+
+    /// Reads the logs of a tenant's own containers.
+    ///
+    /// # Errors
+    /// The agent may not read logs, the cursor is malformed, or the containers cannot be listed.
+    fn logs(&self, _tenant: &DesiredTenant, _request: &GetLogsRequest) -> impl Future<Output = Result<GetLogsResponse, Unanswered>> + Send {
+        std::future::ready(Err(Failed::Refused("this kind of cluster has no logs".to_owned()).into()))
     }
 
     /// Returns the notices of all actions since the last call, oldest first.

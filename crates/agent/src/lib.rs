@@ -8,6 +8,7 @@
 //! - [`mod@interpreter`]: the trait that each kind of cluster implements;
 //! - [`mover_pod`]: the program that copies volumes in a Kubernetes cluster;
 //! - `diff`: the answer to `roadstead diff`;
+//! - [`instance`]: the answers about a tenant's addresses, outputs and logs;
 //! - `given_secrets`: the rules for secrets that callers give to tenants;
 //! - `personalised`: which commands have personalised a tenant;
 //! - [`engine`]: the main loop;
@@ -31,6 +32,7 @@ pub mod copier;
 pub mod interpreter;
 pub mod mover_pod;
 mod diff;
+pub mod instance;
 mod long_requests;
 mod notices;
 mod schedule;

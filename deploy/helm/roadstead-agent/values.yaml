@@ -35,6 +35,8 @@ copyRelay: ""
 sharedStorage: []
 # Whether classes may have podSecurity: privileged.
 allowPrivileged: false
+# Whether the agent may read logs, for `roadstead logs`. Kubernetes grants this right for all pods of the cluster.
+allowLogs: false
 
 # What the classes contain besides workloads. The agent gets the rights for it.
 classes:

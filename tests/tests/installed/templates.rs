@@ -102,6 +102,7 @@ fn the_agents_chart_has_the_effect_of_join() -> Result<()> {
             vec!["--shared-storage=ebs.csi.aws.com", "--shared-storage=efs.csi.aws.com", "--kubelet-folder=/var/lib/k0s/kubelet"],
         ),
         (json!({"sharedStorage": ["rbd.csi.ceph.com"]}), vec!["--shared-storage=rbd.csi.ceph.com"]),
+        (json!({"allowLogs": true}), vec!["--allow-logs"]),
         (json!({"classes": {"commands": true}}), vec!["-f=commands.yaml"]),
         (
             json!({
@@ -154,6 +155,7 @@ fn values_that_cannot_work_are_refused_with_the_way_out() -> Result<()> {
     for (chart, namespace, values, message) in [
         ("roadstead", "fleet", json!({}), "set either certificates.secret"),
         ("roadstead", "fleet", json!({"certificates": {"secret": "pki"}, "replicas": 5}), "'replicas' not allowed"),
+        ("roadstead", "fleet", json!({"certificates": {"secret": "pki"}, "portal": {"enabled": true}}), "set either portal.tlsSecret"),
         agent("roadstead-system", json!({}), "--namespace kube-system"),
         agent("default", json!({"servers": []}), "set servers"),
         agent("default", json!({"token": "t"}), "token needs authorities"),
@@ -187,6 +189,21 @@ fn with_cert_manager_replicas_mount_certificates_of_their_roles() -> Result<()> 
     }
     let apart = &pod["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"][0];
     ensure!(apart["topologyKey"] == "kubernetes.io/hostname", "by default, two replicas may share a node");
+    Ok(())
+}
+
+#[test]
+fn the_portal_is_off_by_default_and_mounts_only_its_own_issuer() -> Result<()> {
+    let certificates = json!({"certManager": {"enabled": true}});
+    let without = render("roadstead", "home", &json!({"certificates": certificates}))?;
+    ensure!(without.keys().all(|name| !name.contains("portal")), "{:?}", without.keys());
+    let objects = render("roadstead", "home", &json!({"certificates": certificates, "portal": {"enabled": true, "behindEntry": true}}))?;
+    let pod = &objects["Deployment/home/fleet-portal"]["spec"]["template"];
+    ensure!(pod["metadata"]["labels"] == objects["Service/home/fleet-portal"]["spec"]["selector"], "{pod}");
+    ensure!(pod["metadata"]["labels"] != objects["Service/home/fleet"]["spec"]["selector"], "the replicas' Service selects portals");
+    let (sources, issuer) = (&pod["spec"]["volumes"][0]["projected"]["sources"], &objects["Certificate/home/fleet-portal-issuer"]["spec"]);
+    ensure!(sources[0]["secret"]["name"] == issuer["secretName"] && sources[1].is_null(), "{sources}");
+    ensure!(issuer["uris"] == json!(["roadstead://issuer/portal", roadstead_wire::identity::PORTAL_URI]), "{issuer}");
     Ok(())
 }
 

@@ -4,7 +4,7 @@
 use crate::interpreter::rendered::{Shop, namespace};
 use crate::interpreter::world::{World, name};
 use anyhow::{Context, Result, ensure};
-use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, ResourceQuota, Secret};
+use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, ResourceQuota, Secret, Service};
 use kube::Api;
 use kube::api::{DeleteParams, DynamicObject, ListParams, Patch, PatchParams, PostParams};
 use kube::core::GroupVersionKind;
@@ -391,6 +391,10 @@ async fn a_tenant_runs_with_a_warning_until_its_certificate_is_issued() -> Resul
         let found = restarted.kube.observe(&job)?.warning.unwrap_or_default();
         assert!(found.contains(warning) && restarted.writes() == 0, "{found}");
     }
+    let (services, outside) = (Api::<Service>::namespaced(world.client(), &namespace(1)), json!({"spec": {"externalIPs": ["192.0.2.7"]}}));
+    services.patch("web", &PatchParams::default(), &Patch::Merge(outside)).await?;
+    let addresses = world.kube.addresses(&job).await?;
+    assert_eq!([&addresses.urls, &addresses.ports[0].addresses], [&["https://shop.acme.example"], &["192.0.2.7:22"]]);
     job.intent.role = Role::Stopped;
     world.until_condition(&job, &Condition::Stopped).await?;
     assert!(certificates.get_opt(&certificate).await?.is_none(), "a stopped tenant must not start solvers");

@@ -6,11 +6,13 @@ use anyhow::{Context, Result, ensure};
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use kube::Api;
 use kube::api::{Patch, PatchParams};
+use roadstead_agent::instance::outputs;
 use roadstead_agent::interpreter::{DesiredTenant, Interpreter};
-use roadstead_class::GivenContent;
+use roadstead_class::{GivenContent, Output};
 use roadstead_core::model::secret::SecretValues;
 use roadstead_core::model::{Revision, Role};
 use roadstead_core::reconcile::Condition;
+use roadstead_tests::process::until;
 use roadstead_tests::testbed::Options;
 use serde_json::{Value, json};
 
@@ -82,5 +84,30 @@ async fn a_given_secret_follows_its_caller_and_outlives_a_lost_key() -> Result<(
     let deleted = tenant(Role::Run, &GivenContent::Deleted)?;
     world.until_refused(&deleted, lack).await?;
     assert_eq!(data().await?, Value::Null);
+    Box::pin(only_unchanged_generated_values_are_outputs(&world)).await
+}
+
+/// The secret `mail` is a copy at first, and generated in the next version.
+async fn only_unchanged_generated_values_are_outputs(world: &World) -> Result<()> {
+    let generated = |name: &str| json!({"name": name, "generate": {"password": 16}});
+    let with_mail = |mail: Value| Shop { secrets: json!([generated("admin"), mail]), ..Shop::default() }.tenant(2);
+    world.until_condition(&with_mail(json!({"name": "mail", "copy": "shared-smtp"}))?, &Condition::Running).await?;
+    let mut tenant = with_mail(generated("mail"))?;
+    let declared = ["admin", "mail"].map(|name| (name.to_owned(), Output { secret: name.to_owned(), key: "password".to_owned() }));
+    world.change(&mut tenant, |rendered| rendered.published.outputs = declared.into());
+    // Without its original, only the tenant's record shows that the secret was a copy.
+    Api::<Secret>::namespaced(world.client(), "templates").delete("shared-smtp", &Default::default()).await?;
+    world.until_condition(&tenant, &Condition::Running).await?;
+    let restarted = world.another_agent().await?;
+    restarted.until_seen(&tenant).await?;
+    let found = until("the secrets are recorded", async || Ok(outputs(&restarted.kube, &tenant).await?)).await?;
+    let secrets: Api<Secret> = Api::namespaced(world.client(), &namespace(2));
+    let stored = String::from_utf8(secrets.get("admin").await?.data.unwrap_or_default()["password"].0.clone())?;
+    assert_eq!(found.outputs, [("admin".to_owned(), stored)].into());
+    ensure!(found.withheld["mail"].contains("not generated for this tenant"), "{:?}", found.withheld);
+
+    secrets.patch("admin", &PatchParams::default(), &Patch::Merge(json!({"stringData": {"password": "edited"}}))).await?;
+    let found = outputs(&world.kube, &tenant).await?;
+    ensure!(found.outputs.is_empty() && found.withheld["admin"].contains("was changed"), "{:?}", found.withheld);
     Ok(())
 }

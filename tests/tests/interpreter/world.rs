@@ -261,6 +261,7 @@ fn interpreter(client: Client, options: &AgentOptions, detached: Detached) -> Ku
         own_namespace: "agent".to_owned(),
         template_namespace: "templates".to_owned(),
         drift: options.drift,
+        allows_logs: true,
         facts,
         on_uncounted: Box::new(move |others| {
             if let Uncounted::Volumes(volumes) = others {

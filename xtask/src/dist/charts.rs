@@ -18,7 +18,7 @@ const REASONS: &str = "roadstead.dev/why";
 /// Flags of `join` for an agent without options. The chart replaces the placeholders.
 const BASE: [&str; 6] = ["join", "cluster", "--server=replica:7420", "--certificate-secret=secret", "--image=image-placeholder", "-o=json"];
 /// Chart options that affect more than the agent's arguments, each with the matching flags of `join`.
-const OPTIONS: [(&str, &[&str]); 12] = [
+const OPTIONS: [(&str, &[&str]); 13] = [
     ("ingress", &["--ingress=class=namespace"]),
     ("gateway", &["--gateway=namespace/name"]),
     ("issuer", &["--cluster-issuer=name"]),
@@ -28,6 +28,7 @@ const OPTIONS: [(&str, &[&str]); 12] = [
     ("privileged", &["--allow-privileged"]),
     ("moves-privileged", &["--allow-privileged", "--moves", "--kubelet-folder=/kubelet-placeholder"]),
     ("shared-storage-privileged", &["--allow-privileged", "--shared-storage=driver-placeholder", "--kubelet-folder=/kubelet-placeholder"]),
+    ("logs", &["--allow-logs"]),
     ("autoscalers", &["--file=xtask/src/dist/rights/autoscalers.yaml"]),
     ("roles", &["--file=xtask/src/dist/rights/roles.yaml"]),
     ("commands", &["--file=xtask/src/dist/rights/commands.yaml"]),

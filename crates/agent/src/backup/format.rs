@@ -57,6 +57,7 @@ pub(crate) struct Declared {
 #[derive(Debug)]
 pub struct Original {
     pub name: String,
+    pub owner: String,
     /// The namespace that the tenant had, unless it was adopted.
     pub namespace: String,
 }
@@ -65,7 +66,8 @@ impl Declared {
     pub(super) fn original(&self) -> Option<Original> {
         let tenant = v1::Tenant::decode(&*self.tenant.0).ok()?;
         let first_name = tenant.status.and_then(|status| status.spare).map_or_else(|| tenant.name.clone(), |spare| spare.first_name);
-        Some(Original { namespace: namespace_of(&Name::new(&first_name).ok()?, tenant_id(&tenant.uid)?), name: tenant.name })
+        let namespace = namespace_of(&Name::new(&first_name).ok()?, tenant_id(&tenant.uid)?);
+        Some(Original { namespace, name: tenant.name, owner: tenant.spec.unwrap_or_default().owner })
     }
 }
 

@@ -17,7 +17,7 @@
 //! - [`backups`]: backups and restores; [`deletion_marks`]: the repositories of deleted tenants;
 //! - [`sleepers`]: idle tenants; [`kept_intent`] and [`forgotten`]: waking them without the placement service, and after its restore;
 //! - [`status`] and [`report`]: reports to the placement service;
-//! - [`questions`]: answers to `roadstead diff` and `roadstead move --dry-run`;
+//! - [`questions`]: answers to `roadstead diff` and `roadstead move --dry-run`; [`instance_questions`]: addresses, outputs and logs;
 //! - this module: the main loop.
 
 mod clock;
@@ -42,6 +42,7 @@ mod forgotten;
 mod status;
 mod report;
 mod questions;
+mod instance_questions;
 #[cfg(test)]
 mod tests;
 
@@ -63,6 +64,7 @@ use backups::Backups;
 use clock::{Clock, WakeUp};
 use deletion_marks::DeletionMarks;
 use fence::Fence;
+use instance_questions::InstanceQuestions;
 use intent::ReceivedIntent;
 use kept_intent::KeptIntent;
 use movers::Movers;
@@ -151,6 +153,7 @@ pub struct Engine<I: Interpreter> {
     forgotten: JoinSet<()>,
     reporter: Reporter,
     questions: Questions,
+    instance_questions: InstanceQuestions,
     wake_up: WakeUp,
     next_round: NextRound,
 }
@@ -196,6 +199,7 @@ impl<I: Interpreter> Engine<I> {
             forgotten: JoinSet::new(),
             reporter: Reporter::new(),
             questions: Questions::default(),
+            instance_questions: InstanceQuestions::new(),
             wake_up: WakeUp::default(),
             next_round: NextRound { not_before: now, is_needed: true, observe_all_at: now + OBSERVE_ALL_EVERY },
         })
@@ -258,6 +262,11 @@ impl<I: Interpreter> Engine<I> {
                 answer.superseded.iter().for_each(|named| self.superseded.begin(&self.interpreter, &self.intent, named));
             }
             ServiceEvent::ReportFailed => self.reporter.failed(),
+            ServiceEvent::DiffRequested(question, answers) if question.instance.is_some() => {
+                let v1::InstanceQuestion { uid, call } = question.instance.unwrap_or_default();
+                let tenant = roadstead_wire::values::tenant_id(&uid).and_then(|id| self.intent.tenants().get(&id)).cloned();
+                self.instance_questions.answer(&self.interpreter, question.id, tenant, call, answers);
+            }
             ServiceEvent::DiffRequested(question, answers) if question.list_backups => {
                 let listed =
                     backups::list(self.interpreter.clone(), self.intent.key().cloned(), question.tenant.clone().unwrap_or_default());

@@ -50,6 +50,8 @@ pub struct Settings {
     pub moves: Option<MoveSettings>,
     /// The Secret in the agent's own namespace with which nodes pull the image of gates, holders and movers.
     pub pull_secret: Option<String>,
+    /// Whether callers may read the logs of tenants through this agent.
+    pub allows_logs: bool,
 }
 
 /// A Kubernetes cluster. Cheap to clone. The watches end when the last clone is dropped.
@@ -63,6 +65,7 @@ pub(super) struct Shared {
     lookups: Arc<LookupQueue>,
     pub(super) fence: Fence,
     pub(super) own_namespace: String,
+    pub(super) allows_logs: bool,
     pub(super) facts: Receiver<Option<ClusterFacts>>,
     pub(super) on_uncounted: OnUncounted,
     pub(super) copies: Option<Arc<Copies>>,
@@ -79,7 +82,8 @@ impl KubeInterpreter {
     /// Starts to watch the cluster. Must be called in a Tokio runtime.
     #[must_use]
     pub fn start(settings: Settings) -> Self {
-        let Settings { client, kinds, own_namespace, template_namespace, drift, facts, on_uncounted, moves, pull_secret } = settings;
+        let Settings { client, kinds, own_namespace, template_namespace, drift, facts, on_uncounted, moves, pull_secret, allows_logs } =
+            settings;
         let pull_secret = pull_secret.map(|name| (own_namespace.clone(), name));
         let always = REQUIRED_KINDS.map(|(api_version, kind)| Kind { api_version: api_version.to_owned(), kind: kind.to_owned() });
         let store = Arc::new(Store::new(&template_namespace));
@@ -113,6 +117,7 @@ impl KubeInterpreter {
             lookups,
             fence,
             own_namespace,
+            allows_logs,
             facts,
             on_uncounted,
             copies,

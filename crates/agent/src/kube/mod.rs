@@ -22,6 +22,7 @@
 //! | `copies` | copies the volumes of tenants that move to another cluster |
 //! | `custom_kinds` | finds the custom kinds that a namespace can hold |
 //! | `obstacles` | finds what prevents a move, before anything is copied |
+//! | `instance`, `logs` | read a tenant's addresses and generated values; its logs |
 
 mod kind;
 mod drift;
@@ -45,14 +46,16 @@ mod cluster;
 pub mod copies;
 mod custom_kinds;
 mod obstacles;
+mod instance;
+mod logs;
 #[cfg(test)]
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use ::kube::Api;
-use roadstead_api::v1::{ObjectDiff, TenantNotice};
-use roadstead_class::{NAME_LABEL, may_be_namespace_of, namespace_of};
+use roadstead_api::v1::{GetAddressesResponse, GetLogsRequest, GetLogsResponse, ObjectDiff, TenantNotice};
+use roadstead_class::{NAME_LABEL, SecretPlan, may_be_namespace_of, namespace_of};
 use roadstead_core::model::backup::StoreSpec;
 use roadstead_core::model::intent::VolumeIntent;
 use roadstead_core::model::migration::GateState;
@@ -66,6 +69,7 @@ use self::copies::{ActiveCopies, PodCopier};
 use self::observe::kinds;
 use crate::backup::{Credentials, TenantData};
 use crate::copier::{CopyPart, Reach};
+use crate::instance::{GeneratedValue, Unanswered};
 use crate::interpreter::{Changes, ClusterFacts, DesiredTenant, Failed, Interpreter, RecentRemovals, Uncounted};
 
 pub use self::actions::PULL_SECRET_TYPE;
@@ -317,6 +321,21 @@ impl Interpreter for KubeInterpreter {
 
     async fn diff_notes(&self, desired: &DesiredTenant) -> Vec<String> {
         TenantWork::new(&self.writer, desired).check_exec_permission().await.into_iter().collect()
+    }
+
+    async fn addresses(&self, desired: &DesiredTenant) -> Result<GetAddressesResponse, Unanswered> {
+        TenantWork::new(&self.writer, desired).addresses().await
+    }
+
+    async fn generated_value(&self, desired: &DesiredTenant, plan: &SecretPlan, key: &str) -> Result<GeneratedValue, Unanswered> {
+        TenantWork::new(&self.writer, desired).generated_value(plan, key).await
+    }
+
+    async fn logs(&self, desired: &DesiredTenant, request: &GetLogsRequest) -> Result<GetLogsResponse, Unanswered> {
+        if !self.shared.allows_logs {
+            return Err(logs::no_right());
+        }
+        TenantWork::new(&self.writer, desired).logs(request).await
     }
 
     fn take_notices(&self) -> Vec<TenantNotice> {

@@ -49,6 +49,9 @@ pub(crate) struct Record {
     pub(crate) volumes: BTreeMap<String, RecordedVolume>,
     /// The tenant's secrets, by name.
     pub(crate) secrets: BTreeMap<String, RecordedSecret>,
+    /// The secrets that count as generated, although no agent has generated their values for this tenant's owner. They give no outputs.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) foreign_secrets: BTreeSet<String>,
     /// Parts that have matched their rendering, each with a hash of that rendering. Only used with `--on-drift report`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) in_step: BTreeMap<PartName, String>,
@@ -288,10 +291,19 @@ impl Record {
         }
         for plan in &rendered.secrets {
             let generated = matches!(plan.source, roadstead_class::SecretSource::Generate { .. });
+            // A copied or given secret keeps its values when a later version generates it.
+            if generated && self.is_foreign(&plan.manifest.id.name) {
+                record.foreign_secrets.insert(plan.manifest.id.name.clone());
+            }
             record.secrets.entry(plan.manifest.id.name.clone()).or_default().generated |= generated;
         }
         record.ceded.get_or_insert_with(|| ceded_fields(rendered));
         record
+    }
+
+    /// Whether a secret that the class generates is one of [`Self::foreign_secrets`], or will be with the next update of the record.
+    pub(crate) fn is_foreign(&self, secret: &str) -> bool {
+        self.foreign_secrets.contains(secret) || self.secrets.get(secret).is_some_and(|recorded| !recorded.generated)
     }
 
     /// Whether the hooks for upgrades apply, and not those for a new tenant.

@@ -76,9 +76,9 @@ impl TenantData for Folders {
         Ok(volumes.iter().all(|name| Name::new(name).is_ok() && std::fs::create_dir_all(folder.join(name)).is_ok()))
     }
 
-    async fn receive(&mut self, contents: &Contents, _: &Sizes, _: Option<Original>) -> Result<Vec<String>, Failed> {
+    async fn receive(&mut self, contents: &Contents, _: &Sizes, original: Option<Original>) -> Result<Vec<String>, Failed> {
         self.cluster.check_generation()?;
-        let later = lock(&self.cluster.tenant(&self.desired)).receive(&self.desired.intent, contents)?;
+        let later = lock(&self.cluster.tenant(&self.desired)).receive(&self.desired.intent, contents, original.as_ref())?;
         lock(&self.cluster.checks).changed.insert(self.desired.intent.id);
         Ok(later)
     }

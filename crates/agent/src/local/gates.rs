@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use roadstead_core::model::intent::TenantIntent;
@@ -53,9 +53,19 @@ impl TenantGate {
 
 /// The gates of all tenants that have a port, by the tenant's name. Clones share the gates.
 #[derive(Clone, Debug, Default)]
-pub struct Gates(Arc<Mutex<BTreeMap<String, TenantGate>>>, Surroundings);
+pub struct Gates(Arc<Mutex<BTreeMap<String, TenantGate>>>, Surroundings, Arc<OnceLock<String>>);
 
 impl Gates {
+    /// Records what follows a tenant's name in the URL that leads to its gate, as in `.localhost:8080`. Only the first call counts.
+    pub fn set_url_suffix(&self, suffix: String) {
+        self.2.get_or_init(|| suffix);
+    }
+
+    /// `None` if no entry leads to the gates.
+    pub(super) fn url(&self, tenant: &str) -> Option<String> {
+        self.2.get().map(|suffix| format!("http://{tenant}{suffix}"))
+    }
+
     #[must_use]
     pub fn of(&self, tenant: &str) -> Option<Gate> {
         self.lock().get(tenant).map(|it| it.gate.clone())

@@ -3,7 +3,8 @@
 //!
 //! Processes are not limited: there are no quotas, network policies or memory limits. Bounds and routes are recorded and have no effect.
 //! Modules in reading order: [`mark`], [`ports`], [`process`], [`record`] (the file that describes a tenant), [`secrets`],
-//! [`gates`], [`drains`], [`tenant`] (one tenant's folder), [`cluster`], [`copy`] (moves), [`backup`], this module (the [`Interpreter`]).
+//! [`gates`], [`drains`], [`tenant`] (one tenant's folder), [`cluster`], [`copy`] (moves), [`backup`], [`logs`],
+//! this module (the [`Interpreter`]).
 
 mod mark;
 mod ports;
@@ -16,6 +17,7 @@ mod tenant;
 mod cluster;
 mod copy;
 mod backup;
+mod logs;
 #[cfg(test)]
 mod tests;
 
@@ -24,7 +26,8 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use roadstead_api::v1::{ObjectDiff, TenantNotice};
+use roadstead_api::v1::{GetAddressesResponse, GetLogsRequest, GetLogsResponse, ObjectDiff, TenantNotice};
+use roadstead_class::SecretPlan;
 use roadstead_core::model::backup::StoreSpec;
 use roadstead_core::model::migration::{GateState, Side};
 use roadstead_core::model::{ClusterEntry, Incarnation, Revision, TenantId};
@@ -35,6 +38,7 @@ use tracing::warn;
 
 use crate::backup::{Credentials, TenantData};
 use crate::copier::{CopyPart, LocalCopier, Reach};
+use crate::instance::{self, GeneratedValue, Unanswered};
 use crate::interpreter::{Changes, ClusterFacts, DesiredTenant, Failed, Interpreter, RecentRemovals};
 use cluster::lock;
 use gates::Wish;
@@ -184,6 +188,21 @@ impl Interpreter for LocalInterpreter {
 
     fn requests(&self) -> tokio::sync::watch::Receiver<()> {
         self.gates.requests()
+    }
+
+    async fn addresses(&self, desired: &DesiredTenant) -> Result<GetAddressesResponse, Unanswered> {
+        let rendered = instance::rendered(desired)?;
+        let url = self.gates.url(desired.intent.name.as_str()).filter(|_| rendered.published.listens);
+        Ok(GetAddressesResponse { urls: Vec::from_iter(url), ports: instance::ports(rendered), ..Default::default() })
+    }
+
+    async fn generated_value(&self, desired: &DesiredTenant, plan: &SecretPlan, key: &str) -> Result<GeneratedValue, Unanswered> {
+        self.new_tenant(desired).generated_value(&plan.manifest.id.name, key)
+    }
+
+    async fn logs(&self, desired: &DesiredTenant, request: &GetLogsRequest) -> Result<GetLogsResponse, Unanswered> {
+        let folder = self.new_tenant(desired).folder().to_owned();
+        logs::answer(&folder, request).await
     }
 
     fn take_notices(&self) -> Vec<TenantNotice> {

@@ -1,13 +1,11 @@
 //! The port at which local tenants answer. A request for `NAME.localhost` goes to the gate of the tenant with this name.
 
 use std::collections::BTreeSet;
-use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 use roadstead_agent::local::Gates;
 use roadstead_gate::{Gate, Limits};
-use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -37,15 +35,9 @@ impl LocalEntry {
     /// # Errors
     /// No port is free, or the folder cannot be written.
     pub async fn start(folder: &Path, gates: Gates) -> Result<Self, Failure> {
-        let file = folder.join(PORT_FILE);
-        let last = std::fs::read_to_string(&file).ok().and_then(|text| text.trim().parse().ok()).unwrap_or(0);
-        let addresses = [last, 0].map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
-        let listener = TcpListener::bind(&addresses[..]).await?;
+        let listener = super::listen_again(&folder.join(PORT_FILE)).await?;
         let (port, served) = (listener.local_addr()?.port(), gates.clone());
-        if port != last {
-            std::fs::write(&file, format!("{port}\n"))
-                .map_err(|error| Failure::failed(format!("cannot write {}: {error}", file.display())))?;
-        }
+        gates.set_url_suffix(format!("{DOMAIN}:{port}"));
         let (started, unknown, stop) = (Instant::now(), Gate::new(Limits::default()), CancellationToken::new());
         unknown.refuse();
         let gate_of = move |host: &str| {

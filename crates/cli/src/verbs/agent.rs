@@ -277,6 +277,7 @@ impl Agent {
             own_namespace: self.namespace.clone(),
             template_namespace: self.site.template_namespace().to_owned(),
             drift: self.behaviour.drift(),
+            allows_logs: self.behaviour.allow_logs,
             facts,
             on_uncounted: Box::new(move |others| inventory.count_as_others(others)),
             moves: self.probe_image.as_ref().and_then(|image| self.moves.settings(image, &self.site)),

@@ -1,5 +1,5 @@
-//! Settings for the agent's behaviour: what it does about manual changes, and what it logs. `join` writes its flags for these settings to
-//! the agent's Deployment.
+//! Settings for the agent's behaviour: what it does about manual changes, whether it reads logs, and what it logs. `join` writes its
+//! flags for these settings to the agent's Deployment.
 
 use clap::{Args, ValueEnum};
 use roadstead_agent::kube::Drift;
@@ -26,6 +26,9 @@ pub struct BehaviourSettings {
     /// What the agent does about manual changes; repair if omitted.
     #[arg(long)]
     pub on_drift: Option<OnDrift>,
+    /// Let the agent read the logs of tenants, for `roadstead logs`. Kubernetes grants this right for all pods of the cluster.
+    #[arg(long)]
+    pub allow_logs: bool,
     /// Log filter of the agent, as in info or info,roadstead_agent=debug. If omitted, the agent uses ROADSTEAD_LOG of its own environment,
     /// else info.
     #[arg(long, value_name = "FILTER", value_parser = filter)]
@@ -57,9 +60,10 @@ impl BehaviourSettings {
 
     /// Takes omitted settings from `before`, the settings of an earlier `join`.
     pub fn keep(&mut self, before: Self) {
-        let Self { on_drift, log_filter, log_json } = before;
+        let Self { on_drift, allow_logs, log_filter, log_json } = before;
         self.on_drift = self.on_drift.or(on_drift);
         self.log_filter = self.log_filter.take().or(log_filter);
+        self.allow_logs |= allow_logs;
         self.log_json |= log_json;
     }
 
@@ -72,7 +76,7 @@ impl BehaviourSettings {
         };
         let log = self.log_filter.as_ref().map(|filter| format!("--log-filter={filter}"));
         let json = self.log_json.then(|| "--log-json".to_owned());
-        drift.into_iter().chain(log).chain(json).collect()
+        drift.into_iter().chain(self.allow_logs.then(|| "--allow-logs".to_owned())).chain(log).chain(json).collect()
     }
 }
 
@@ -98,8 +102,9 @@ mod tests {
             on_drift: Some(OnDrift::Report),
             log_filter: Some("info,roadstead_agent=debug".to_owned()),
             log_json: true,
+            allow_logs: true,
         };
-        assert_eq!(settings.flags(), ["--on-drift=report", "--log-filter=info,roadstead_agent=debug", "--log-json"]);
+        assert_eq!(settings.flags(), ["--on-drift=report", "--allow-logs", "--log-filter=info,roadstead_agent=debug", "--log-json"]);
         assert_eq!(read(&settings.flags()).unwrap(), settings);
         assert_eq!((settings.drift(), read(&[]).unwrap().drift()), (Drift::Report, Drift::Repair));
         assert_eq!(read(&[]).unwrap(), BehaviourSettings::default());

@@ -77,6 +77,7 @@ struct RuleInputs<'a> {
     scales: bool,
     roles: bool,
     commands: bool,
+    logs: bool,
     moves: bool,
     shared_disks: bool,
     ingresses: bool,
@@ -91,6 +92,7 @@ impl<'a> RuleInputs<'a> {
             scales: agent.kinds.keys().any(|(_, kind)| kind == "HorizontalPodAutoscaler"),
             roles: agent.kinds.keys().any(|(api_version, _)| group_of(api_version) == RBAC),
             commands: agent.runs_commands,
+            logs: agent.behaviour.allow_logs,
             moves: agent.moves.is_allowed(),
             shared_disks: !agent.moves.shared_storage.is_empty(),
             ingresses: agent.site.ingress.is_some(),
@@ -185,6 +187,9 @@ fn rules(wanted: &RuleInputs<'_>) -> Vec<Rule> {
     }
     if wanted.commands {
         rules.push(rule("", &["pods/exec"], &["get", "create"], "commands that classes run to stop their tenants"));
+    }
+    if wanted.logs {
+        rules.push(rule("", &["pods/log"], &["get"], "the logs of tenants, for `roadstead logs`"));
     }
     // The agent always has the right to delete objects of these kinds, because earlier settings or classes may have created them. For
     // example, an old autoscaler would start stopped workloads again.
@@ -329,6 +334,14 @@ mod tests {
     fn commands_in_pods_are_allowed_only_if_a_class_has_them() {
         assert!(verbs(&example(), "", "pods/exec").is_empty());
         assert_eq!(verbs(&AgentSpec { runs_commands: true, ..example() }, "", "pods/exec"), ["get", "create"]);
+    }
+
+    #[test]
+    fn logs_are_read_only_with_the_flag_which_a_pool_can_give() {
+        let behaviour = crate::join::settings::AgentSettings::from_flags(&["--allow-logs".to_owned()]).expect("a flag").behaviour;
+        let agent = AgentSpec { behaviour, ..example() };
+        assert_eq!(verbs(&agent, "", "pods/log"), ["get"]);
+        assert!(verbs(&example(), "", "pods/log").is_empty() && unneeded_by_example(&agent).is_empty());
     }
 
     #[test]

@@ -184,7 +184,7 @@ mod tests {
                 storage_sizes: vec![("gp3".to_owned(), roadstead_documents::quantity::Bytes(1 << 40))],
                 ..CapacitySettings::default()
             },
-            behaviour: BehaviourSettings { on_drift: Some(OnDrift::Report), ..BehaviourSettings::default() },
+            behaviour: BehaviourSettings { on_drift: Some(OnDrift::Report), allow_logs: true, ..BehaviourSettings::default() },
             moves: CopySettings { moves: true, copy_relay: Some("relay:7440".to_owned()), ..CopySettings::default() },
         }
     }
@@ -217,7 +217,9 @@ mod tests {
         let mut again = AgentSettings { cluster: Some("eu-1".to_owned()), ..AgentSettings::default() };
         let kept = again.keep(read(complete_settings()).expect("settings of `join`"));
         assert_eq!(agent(again).manifests(), agent(complete_settings()).manifests());
-        for flag in ["--ingress=nginx=entry", "--storage=fast=gp3", "--deny=10.0.0.0/8", "--allow-privileged", "--on-drift=report"] {
+        for flag in
+            ["--ingress=nginx=entry", "--storage=fast=gp3", "--deny=10.0.0.0/8", "--allow-privileged", "--allow-logs", "--on-drift=report"]
+        {
             assert!(kept.contains(&flag.to_owned()), "{flag}: {kept:?}");
         }
     }

@@ -24,7 +24,7 @@
   {{- end }}
   {{- range $values.extraArgs }}
     {{- $flag := first (splitList "=" .) }}
-    {{- $value := get (dict "--ingress" "ingress" "--gateway" "gateway" "--cluster-issuer" "clusterIssuer" "--moves" "moves" "--kubelet-folder" "kubeletFolder" "--shared-storage" "sharedStorage") $flag }}
+    {{- $value := get (dict "--ingress" "ingress" "--gateway" "gateway" "--cluster-issuer" "clusterIssuer" "--allow-logs" "allowLogs" "--moves" "moves" "--kubelet-folder" "kubeletFolder" "--shared-storage" "sharedStorage") $flag }}
     {{- if $value }}
       {{- fail (printf "%s in extraArgs would not change the agent's rights: set the value %s instead" $flag $value) }}
     {{- end }}

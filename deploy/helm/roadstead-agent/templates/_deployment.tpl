@@ -30,6 +30,7 @@
     {{- $args = append $args (print "--pull-secret=" .) }}
     {{- $_ := set $pod "imagePullSecrets" (list (dict "name" .)) }}
   {{- end }}
+  {{- if $values.allowLogs }}{{ $args = append $args "--allow-logs" }}{{ end }}
   {{- if .moves }}{{ $args = append $args "--moves" }}{{ end }}
   {{- with $values.copyRelay }}{{ $args = append $args (print "--copy-relay=" .) }}{{ end }}
   {{- with $values.kubeletFolder }}{{ $args = append $args (print "--kubelet-folder=" .) }}{{ end }}

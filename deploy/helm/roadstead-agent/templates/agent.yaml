@@ -10,7 +10,7 @@ objects that one option adds or replaces, and the rules that it adds to the Clus
 {{- /* The drivers are a list within a JSON string. */}}
 {{- $drivers := join `\",\"` $values.sharedStorage }}
 {{- $moves := or $values.moves $values.copyRelay $drivers }}
-{{- $options := dict "ingress" $values.ingress "gateway" $values.gateway "privileged" (and $values.allowPrivileged (not $moves)) }}
+{{- $options := dict "ingress" $values.ingress "gateway" $values.gateway "logs" $values.allowLogs "privileged" (and $values.allowPrivileged (not $moves)) }}
 {{- /* The file for shared storage also has everything for moves. Moves and privileged pods change the same policy. */}}
 {{- $_ := set $options (print (ternary "moves" "shared-storage" (empty $drivers)) (ternary "" "-privileged" (empty $values.allowPrivileged))) $moves }}
 {{- $_ := set $options (ternary "issuer" "issuer-with-gateway" (empty $values.gateway)) $values.clusterIssuer }}

@@ -1,7 +1,7 @@
 //! Hands a tenant over to another cluster. The source collects the tenant's secrets, certificates, ceded fields and completed Jobs, and
 //! the target creates them. The source also records that the tenant was handed over.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::ListParams;
@@ -38,6 +38,8 @@ const LOST_SECRETS: &str = "lost-secrets";
 const STARTS: &str = "starts";
 /// The key for [`Record::personalised`]. Most tenants have none.
 const PERSONALISED: &str = "personalised";
+/// The key for [`Record::foreign_secrets`]. Most tenants have none.
+const FOREIGN_SECRETS: &str = "foreign-secrets";
 
 impl TenantWork<'_> {
     /// The data of the tenant's generated secrets, together with the created secrets that move and the values of its ceded fields.
@@ -63,6 +65,10 @@ impl TenantWork<'_> {
         others.insert(EARLIER_VERSIONS.to_owned(), json!(record.earlier).to_string());
         others.insert(STARTS.to_owned(), json!([record.upgraded, self.has_run(&record)]).to_string());
         others.extend((!record.personalised.is_empty()).then(|| (PERSONALISED.to_owned(), json!(record.personalised).to_string())));
+        // The clone of an adopted tenant is not adopted.
+        let is_adopted = self.desired.intent.adoption.is_some();
+        let foreign: BTreeSet<&String> = all.keys().filter(|name| is_adopted || record.is_foreign(name)).collect();
+        others.extend((!foreign.is_empty()).then(|| (FOREIGN_SECRETS.to_owned(), json!(foreign).to_string())));
         others.insert(LOST_SECRETS.to_owned(), json!(self.lost_secrets(&all).await?).to_string());
         all.insert(OTHERS.to_owned(), others);
         Ok(all)
@@ -70,6 +76,10 @@ impl TenantWork<'_> {
 
     /// Adapts the secrets of a backup that may be another tenant's.
     pub(crate) fn adapt_received(&self, received: &mut SecretData, original: &Original) -> Result<(), Failed> {
+        if original.owner != self.desired.intent.owner.as_str() {
+            let names = json!(Vec::from_iter(received.keys().filter(|name| *name != OTHERS))).to_string();
+            received.entry(OTHERS.to_owned()).or_default().insert(FOREIGN_SECRETS.to_owned(), names);
+        }
         let Some(others) = received.get_mut(OTHERS) else { return Ok(()) };
         // Operators write addresses into their Secrets. With the old namespace in them, a clone would use the original's database.
         replace_in_values(others, &original.namespace, &self.namespace);
@@ -88,6 +98,13 @@ impl TenantWork<'_> {
     /// The data lacks a key of the class, or a secret cannot be written.
     pub(crate) async fn put_received_secrets(&self, received: &SecretData) -> Result<(), Failed> {
         self.update_record(false).await?;
+        let others = received.get(OTHERS).cloned().unwrap_or_default();
+        if let Some(foreign) = parsed::<BTreeSet<String>>(&others, FOREIGN_SECRETS)? {
+            let known = self.read_record().await?;
+            if !foreign.is_subset(&known.foreign_secrets) {
+                self.write_record(&Record { foreign_secrets: &known.foreign_secrets | &foreign, ..known }).await?;
+            }
+        }
         let generated: Generated = received.iter().map(|(name, data)| (name.clone(), json!(data))).collect();
         for plan in &self.rendered()?.secrets {
             let name = &plan.manifest.id.name;
@@ -105,7 +122,6 @@ impl TenantWork<'_> {
             self.writer.apply(&plan.manifest.id, &self.namespace, &body, MANAGER).await?;
         }
         self.put_kept_secrets(received).await?;
-        let others = received.get(OTHERS).cloned().unwrap_or_default();
         self.put_created_secrets(&others).await?;
         if let Some(fields) = others.get(CEDED) {
             self.store_received_fields(fields).await?;

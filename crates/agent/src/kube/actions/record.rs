@@ -33,9 +33,10 @@ impl TenantWork<'_> {
             // A new record is `whole` if the tenant has no volumes yet, or if this process has created the namespace.
             let whole = ns.is_new || !has_volumes(cluster, ns, self.desired);
             let mut planned = Record { whole, ..ns.recorded().cloned().unwrap_or_default() };
-            if let Some(Record { skipped_jobs, class, earlier, ceded, upgraded, personalised, .. }) = ns.deleted_record.as_deref().cloned()
+            if let Some(Record { skipped_jobs, class, earlier, ceded, upgraded, personalised, foreign_secrets, .. }) =
+                ns.deleted_record.as_deref().cloned()
             {
-                planned = Record { skipped_jobs, class, earlier, ceded, upgraded, personalised, ..planned };
+                planned = Record { skipped_jobs, class, earlier, ceded, upgraded, personalised, foreign_secrets, ..planned };
             }
             (planned, ns.is_new || ns.objects.values().all(BTreeMap::is_empty))
         });

@@ -166,7 +166,7 @@ impl TenantWork<'_> {
     ///
     /// # Errors
     /// The request has failed, or the secret or one of its keys was lost.
-    pub(super) async fn generated_data(&self, plan: &SecretPlan) -> Result<Option<Value>, Failed> {
+    pub(crate) async fn generated_data(&self, plan: &SecretPlan) -> Result<Option<Value>, Failed> {
         let name = &plan.manifest.id.name;
         let lost = |what: &str| {
             Failed::Refused(format!("the generated secret `{name}` is lost: {what} no longer exists, and is not generated again"))

@@ -11,8 +11,8 @@ use tokio::process::Command;
 
 use super::Tenant;
 use super::execute::io_failed;
-use super::kept_values::PERSONALISED;
-use crate::backup::Contents;
+use super::kept_values::{FOREIGN, PERSONALISED};
+use crate::backup::{Contents, Original};
 use crate::interpreter::{DesiredTenant, Failed};
 use crate::local::record::write_whole;
 use crate::local::secrets;
@@ -39,6 +39,9 @@ impl Tenant {
         if !self.personalised().is_empty() {
             contents.secrets[PERSONALISED] = json!(self.personalised());
         }
+        if !self.foreign_secrets().is_empty() {
+            contents.secrets[FOREIGN] = json!(self.foreign_secrets());
+        }
         Ok(contents)
     }
 
@@ -47,7 +50,12 @@ impl Tenant {
         self.command(desired.rendered.as_ref().ok()?.backup_hook.as_ref()?).map(Command::from)
     }
 
-    pub(in crate::local) fn receive(&mut self, intent: &TenantIntent, contents: &Contents) -> Result<Vec<String>, Failed> {
+    pub(in crate::local) fn receive(
+        &mut self,
+        intent: &TenantIntent,
+        contents: &Contents,
+        original: Option<&Original>,
+    ) -> Result<Vec<String>, Failed> {
         self.check_owner(intent)?;
         if !self.record.receiving || !self.processes.is_empty() {
             return Err(Failed::Refused("refusing to overwrite volumes that the tenant may have used".to_owned()));
@@ -56,7 +64,12 @@ impl Tenant {
         let mut all = contents.secrets.clone();
         let personalised = all.as_object_mut().and_then(|all| all.remove(PERSONALISED)).map(serde_json::from_value);
         let personalised = personalised.transpose().map_err(|_| foreign())?.unwrap_or_default();
+        let withheld = all.as_object_mut().and_then(|all| all.remove(FOREIGN)).map(serde_json::from_value);
+        let mut withheld: BTreeSet<String> = withheld.transpose().map_err(|_| foreign())?.unwrap_or_default();
         let generated: Generated = serde_json::from_value(all).map_err(|_| foreign())?;
+        if original.is_some_and(|original| original.owner != intent.owner.as_str()) {
+            withheld.extend(generated.keys().map(ToString::to_string));
+        }
         for name in contents.volumes.keys() {
             if self.record.volumes.get(name).is_some_and(|volume| !self.has_volume(name, volume)) {
                 self.record.volumes.remove(name);
@@ -64,6 +77,7 @@ impl Tenant {
             self.make_volume(intent, &Name::new(name).map_err(|_| foreign())?)?;
         }
         let (mut keys, unwritten) = (self.generated_keys(), |error| io_failed("a secret cannot be written", &error));
+        self.add_foreign_secrets(&withheld).map_err(unwritten)?;
         for (name, values) in generated {
             let values: secrets::Contents = values.into_iter().filter(|(key, _)| is_key(key)).map(|(key, value)| (key, value.0)).collect();
             keys.insert(name.to_string(), values.keys().cloned().collect::<BTreeSet<_>>());

@@ -1,8 +1,8 @@
 //! Protects generated values, and writes the secrets that callers give to a tenant.
 //!
 //! A file in the folder of secrets lists the generated keys, so the list moves with the tenant. A later version of the class may drop a
-//! generated key, but neither a text nor a given secret overwrites its value. Another file there lists the commands that have personalised
-//! the tenant.
+//! generated key, but neither a text nor a given secret overwrites its value. Other files there list the commands that have personalised
+//! the tenant, and the secrets that give no outputs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -14,6 +14,7 @@ use roadstead_core::model::secret::SecretValues;
 
 use super::Tenant;
 use crate::given_secrets::{self, Change, Existing};
+use crate::instance::{GeneratedValue, Unanswered};
 use crate::interpreter::{DesiredTenant, Failed};
 use crate::local::record::write_whole;
 use crate::local::secrets::{self, has_keys};
@@ -26,8 +27,29 @@ type GeneratedKeys = BTreeMap<String, BTreeSet<String>>;
 const FILE: &str = ".generated";
 /// The file with the tenant's [`Personalised`]. It moves with the folder of secrets, and no secret can have this name.
 pub(super) const PERSONALISED: &str = ".personalised";
+/// The file with the names of the secrets that count as generated, although their values were not generated for this tenant's owner.
+pub(super) const FOREIGN: &str = ".foreign";
 
 impl Tenant {
+    pub(super) fn foreign_secrets(&self) -> BTreeSet<String> {
+        fs::read(self.secret(FOREIGN)).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
+    }
+
+    pub(super) fn add_foreign_secrets(&self, names: &BTreeSet<String>) -> io::Result<()> {
+        if names.is_empty() { Ok(()) } else { write_whole(&self.secret(FOREIGN), &serde_json::to_vec(&(&self.foreign_secrets() | names))?) }
+    }
+
+    /// Reads only files, so it needs no lock on the tenant.
+    pub(in crate::local) fn generated_value(&self, name: &str, key: &str) -> Result<GeneratedValue, Unanswered> {
+        if !self.generated_keys().get(name).is_some_and(|keys| keys.contains(key)) {
+            return Err(Unanswered::not_generated_yet(name));
+        }
+        if self.foreign_secrets().contains(name) {
+            return Ok(GeneratedValue::Foreign);
+        }
+        fs::read_to_string(self.secret(name).join(key)).map(GeneratedValue::Own).map_err(|_| Unanswered::not_generated_yet(name))
+    }
+
     pub(super) fn personalised(&self) -> Personalised {
         fs::read(self.secret(PERSONALISED)).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
     }
@@ -57,10 +79,11 @@ impl Tenant {
     }
 
     pub(super) fn record_generated_keys(&self, plans: &[SecretPlan]) -> io::Result<()> {
-        match self.with_new_generated_keys(plans) {
-            Some(all) => write_whole(&self.generated_file(), &serde_json::to_vec(&all).map_err(io::Error::other)?),
-            None => Ok(()),
-        }
+        let Some(all) = self.with_new_generated_keys(plans) else { return Ok(()) };
+        // A copied or given secret keeps its values when a later version generates it.
+        let known = self.generated_keys();
+        self.add_foreign_secrets(&all.keys().filter(|name| !known.contains_key(*name) && self.secret(name).is_dir()).cloned().collect())?;
+        write_whole(&self.generated_file(), &serde_json::to_vec(&all).map_err(io::Error::other)?)
     }
 
     /// Adds the generated secrets that a copy has brought to the record, also those that the class has dropped. They are never generated again.

@@ -484,7 +484,7 @@ async fn restarted_agents_remove_no_more_tenants_than_the_limit_allows() {
 /// Asks the agent what would change for this tenant, and returns the answer.
 async fn ask(world: &World, tenant: v1::TenantIntent) -> v1::AnswerDiffRequest {
     let (answers, mut answer) = mpsc::channel(1);
-    let question = v1::DiffQuestion { list_backups: false, id: "q".into(), class: Some(class()), tenant: Some(tenant), check_move: false };
+    let question = v1::DiffQuestion { id: "q".into(), class: Some(class()), tenant: Some(tenant), ..Default::default() };
     world.send(ServiceEvent::DiffRequested(Box::new(question), answers)).await;
     tokio::time::timeout(PATIENCE, answer.recv()).await.unwrap().unwrap()
 }

@@ -83,6 +83,7 @@ impl Parts {
             own_namespace: OWN.0.to_owned(),
             template_namespace: TEMPLATE.0.to_owned(),
             drift: Drift::Repair,
+            allows_logs: false,
             facts,
             on_uncounted: Box::new(move |others| counts.count_as_others(others)),
             moves: None,
