@@ -2,19 +2,28 @@
 //!
 //! An agent connects to a replica, never the other way round. So the replica adds a question to the stream of intents that the agent receives, and
 //! the agent answers with a call to that replica. Questions and answers are not replicated.
+//!
+//! Clients can cause questions about addresses, outputs and logs. Each of these kinds has slots of its own, so that a client cannot keep a
+//! move's checks, a diff or another of these kinds from reaching the agent.
 
 use std::collections::{BTreeMap, HashMap};
+use std::mem::{Discriminant, discriminant};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use roadstead_api::v1;
+use roadstead_api::v1::instance_question::Call;
 use roadstead_core::model::ClusterId;
 use tokio::sync::{mpsc, oneshot};
 
 /// How long an agent may take to answer. The agent sends the objects of a tenant to the API server of its cluster, as dry runs.
 pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
-/// The most questions that wait for one agent.
-const MAX_WAITING: usize = 8;
+/// The places in an agent's stream that only diffs, checks of moves and lists of backups may take.
+const RESERVED_PLACES: usize = 8;
+/// The most unanswered questions about addresses for one agent, and the most about outputs. The agent answers as many at a time.
+const MAX_LOOKUPS: usize = 16;
+/// The most unanswered questions about logs for one agent.
+const MAX_LOG_READS: usize = 4;
 
 /// Why a question has no answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -26,7 +35,7 @@ pub enum QuestionError {
     #[error("its agent did not answer within {} s: try again, or upgrade the agent if it is older than the service", ANSWER_TIMEOUT.as_secs())]
     Timeout,
     /// Too many questions wait for the agent.
-    #[error("its agent has {MAX_WAITING} unanswered questions; try again")]
+    #[error("its agent has too many unanswered questions; try again")]
     Busy,
 }
 
@@ -41,13 +50,21 @@ struct Inner {
     /// The intent streams of each cluster, newest last.
     streams: BTreeMap<ClusterId, Vec<mpsc::Sender<v1::DiffQuestion>>>,
     /// Unanswered questions by id.
-    unanswered: HashMap<String, (ClusterId, oneshot::Sender<v1::AnswerDiffRequest>)>,
+    unanswered: HashMap<String, Asked>,
+}
+
+#[derive(Debug)]
+struct Asked {
+    cluster: ClusterId,
+    /// The kind of a question about addresses, outputs or logs.
+    call: Option<Discriminant<Call>>,
+    reply: oneshot::Sender<v1::AnswerDiffRequest>,
 }
 
 impl AgentQuestions {
     /// Registers the intent stream of a cluster's agent. The stream must send all questions that the returned receiver gets.
     pub(crate) fn register_stream(&self, cluster: ClusterId) -> mpsc::Receiver<v1::DiffQuestion> {
-        let (stream, questions) = mpsc::channel(MAX_WAITING);
+        let (stream, questions) = mpsc::channel(RESERVED_PLACES + 2 * MAX_LOOKUPS + MAX_LOG_READS);
         let mut inner = self.lock();
         inner.streams.retain(|_, streams| {
             streams.retain(|stream| !stream.is_closed());
@@ -63,11 +80,19 @@ impl AgentQuestions {
         let id = question.id.clone();
         {
             let mut inner = self.lock();
-            let stream = inner.streams.get(&cluster).and_then(|streams| streams.iter().rfind(|stream| !stream.is_closed()));
-            stream.ok_or(QuestionError::NotConnected)?.try_send(question).map_err(|_| QuestionError::Busy)?;
             // Drop the questions whose callers no longer wait for an answer.
-            inner.unanswered.retain(|_, (_, reply)| !reply.is_closed());
-            inner.unanswered.insert(id.clone(), (cluster, reply));
+            inner.unanswered.retain(|_, asked| !asked.reply.is_closed());
+            let stream = inner.streams.get(&cluster).and_then(|streams| streams.iter().rfind(|stream| !stream.is_closed()));
+            let stream = stream.ok_or(QuestionError::NotConnected)?;
+            let asked = question.instance.as_ref().and_then(|instance| instance.call.as_ref());
+            let (call, slots) = (asked.map(discriminant), if matches!(asked, Some(Call::Logs(_))) { MAX_LOG_READS } else { MAX_LOOKUPS });
+            let taken = || inner.unanswered.values().filter(|other| other.cluster == cluster && other.call == call).count();
+            // A dropped question frees its slot, but not its place in a stream that the agent reads slowly.
+            if call.is_some() && (taken() >= slots || stream.capacity() <= RESERVED_PLACES) {
+                return Err(QuestionError::Busy);
+            }
+            stream.try_send(question).map_err(|_| QuestionError::Busy)?;
+            inner.unanswered.insert(id.clone(), Asked { cluster, call, reply });
         }
         let answered = tokio::time::timeout(ANSWER_TIMEOUT, answer).await;
         self.lock().unanswered.remove(&id);
@@ -77,10 +102,10 @@ impl AgentQuestions {
     /// Passes an answer to the waiting caller. Returns false if no caller waits for this answer, or if another cluster was asked.
     pub(crate) fn answer(&self, cluster: ClusterId, answer: v1::AnswerDiffRequest) -> bool {
         let mut inner = self.lock();
-        if inner.unanswered.get(&answer.id).is_none_or(|(asked, _)| *asked != cluster) {
+        if inner.unanswered.get(&answer.id).is_none_or(|asked| asked.cluster != cluster) {
             return false;
         }
-        inner.unanswered.remove(&answer.id).is_some_and(|(_, reply)| reply.send(answer).is_ok())
+        inner.unanswered.remove(&answer.id).is_some_and(|asked| asked.reply.send(answer).is_ok())
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
@@ -98,6 +123,31 @@ mod tests {
 
     fn answer(id: &str) -> v1::AnswerDiffRequest {
         v1::AnswerDiffRequest { id: id.to_owned(), ..v1::AnswerDiffRequest::default() }
+    }
+
+    fn about_instance(id: usize, call: Call) -> v1::DiffQuestion {
+        v1::DiffQuestion { instance: Some(v1::InstanceQuestion { uid: String::new(), call: Some(call) }), ..question(&id.to_string()) }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn questions_about_logs_leave_slots_for_all_other_questions() {
+        let (questions, here) = (AgentQuestions::default(), ClusterId(1));
+        let _silent = questions.register_stream(here);
+        let logs = (0..=MAX_LOG_READS).map(|id| about_instance(id, Call::Logs(Default::default())));
+        let all = logs.chain([about_instance(MAX_LOG_READS + 1, Call::Outputs(Default::default())), question("diff")]);
+        let results = futures::future::join_all(all.map(|question| questions.ask(here, question))).await;
+        let busy = results.iter().enumerate().filter(|(_, result)| **result == Err(QuestionError::Busy));
+        assert_eq!(Vec::from_iter(busy.map(|(index, _)| index)), [MAX_LOG_READS]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn abandoned_questions_cannot_fill_the_stream() {
+        let (questions, here) = (AgentQuestions::default(), ClusterId(1));
+        let _unread = questions.register_stream(here);
+        for id in 0..100 {
+            let _abandoned = futures::FutureExt::now_or_never(questions.ask(here, about_instance(id, Call::Addresses(Default::default()))));
+        }
+        assert_eq!(questions.ask(here, question("diff")).await, Err(QuestionError::Timeout));
     }
 
     #[tokio::test(start_paused = true)]

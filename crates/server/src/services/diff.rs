@@ -78,7 +78,7 @@ pub(super) async fn diff(context: &Context, access: &Access, message: v1::DiffTe
 }
 
 /// The question about a tenant, and the cluster whose agent must answer.
-fn question(state: &State, name: &str) -> Result<(ClusterId, v1::DiffQuestion), ApiError> {
+pub(super) fn question(state: &State, name: &str) -> Result<(ClusterId, v1::DiffQuestion), ApiError> {
     let not_placed =
         || ApiError::new(Code::FailedPrecondition, "NOT_PLACED", format!("tenant {name:?} is in no cluster, so no objects would change"));
     let tenant = state.tenant(name).ok_or_else(not_placed)?;
@@ -86,5 +86,5 @@ fn question(state: &State, name: &str) -> Result<(ClusterId, v1::DiffQuestion), 
     let wanted = intent::of_tenant(state, &tenant, cluster).ok_or_else(not_placed)?;
     let class = state.class(wanted.class.as_str(), &wanted.version).map(|found| class::wire(found, 0));
     let tenant = Some(wire_intent(&wanted));
-    Ok((cluster, v1::DiffQuestion { id: Uuid::new_v4().to_string(), class, tenant, check_move: false, list_backups: false }))
+    Ok((cluster, v1::DiffQuestion { id: Uuid::new_v4().to_string(), class, tenant, ..Default::default() }))
 }

@@ -244,7 +244,7 @@ impl Questions<'_> {
             class: state.class(tenant.spec.class.as_str(), &tenant.spec.version).map(|found| class::wire(found, 0)),
             tenant: planned.as_ref().map(wire_intent),
             check_move: true,
-            list_backups: false,
+            ..Default::default()
         };
         let cluster = if side == Side::Source { source } else { target };
         let Ok(answer) = tokio::time::timeout_at(deadline, context.handle.ask_agent(cluster, question)).await else {
