@@ -8,7 +8,7 @@ use roadstead_cli::verbs;
 use roadstead_cli::verbs::suggestions::suggest;
 
 /// Words with which people ask to read something.
-const READING: &str = "get list ls status show describe history explain events logs top watch wait diff simulate render schema version view \
+const READING: &str = "get list ls status show describe history explain events logs outputs top watch wait diff simulate render schema version view \
                        info inspect read cat get-contexts current-context";
 
 /// A word with each letter left out, doubled, replaced, or swapped with the next one.

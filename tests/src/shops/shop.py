@@ -93,5 +93,6 @@ class Server(ThreadingTCPServer):
     request_queue_size = 128
 
 
+print("the shop starts", flush=True)
 signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
 Server(("", int(sys.argv[2]) if len(sys.argv) > 2 else 8080), Handler).serve_forever()

@@ -6,6 +6,7 @@ mod gate;
 mod failover;
 mod commands;
 mod secrets;
+mod instances;
 mod sleep;
 mod backups;
 mod fleet_recovery;

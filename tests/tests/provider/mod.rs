@@ -99,6 +99,16 @@ async fn moving(pair: &Pair) -> Result<()> {
         ensure!(!said.contains("warning") && pair.clusters.status("acme")?["cluster"] == "blue", "{said}");
         Ok(())
     })
+    .await?;
+    // The kubeconfig of these commands leads to `red`, so only the agent of `blue` can read the log.
+    let logged = pair.run("logs acme --pod web- --timestamps").await?;
+    ensure!(logged.contains("Z the shop starts\n"), "{logged}");
+    until("the agent confirms the addresses", async || {
+        let text = pair.run("describe tenant acme").await?;
+        let is_complete =
+            text.contains("URL: http://acme.example\n") && text.contains("open port 9001/TCP") && !text.contains("unconfirmed");
+        is_complete.then_some(()).context(text)
+    })
     .await
 }
 

@@ -37,7 +37,8 @@ impl Pair {
     /// `red` has a key for the store, and looks like EKS with a node autoscaler. `blue` has snapshots, and only a workload identity.
     pub(crate) async fn start() -> Result<Self> {
         let store = S3Server::start().await?;
-        let clusters = Clusters::start_with(&[EntryKind::Ingress, EntryKind::Ingress], false, &["--deny", flows::DENIED]).await?;
+        let clusters =
+            Clusters::start_with(&[EntryKind::Ingress, EntryKind::Ingress], false, &["--deny", flows::DENIED, "--allow-logs"]).await?;
         let [red, blue] = [RED, BLUE].map(|index| &clusters.whole[index]);
         for (cluster, keys) in [(red, Value::from_iter(S3Server::CREDENTIALS)), (blue, json!({}))] {
             let metadata = json!({"name": "backups", "namespace": joined::SYSTEM});

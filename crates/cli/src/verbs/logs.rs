@@ -1,7 +1,10 @@
 //! `logs`: prints the logs of a tenant's containers.
 //!
-//! The service has no access to clusters, so this command uses the caller's kubeconfig. It contacts only contexts that are named after the
-//! tenant's cluster, because every context may run a program to sign in.
+//! The command asks the tenant's agent through the service ([`through_agent`]). If that cannot work, or a flag names a kubeconfig, it uses
+//! the caller's kubeconfig. It then contacts only contexts that are named after the tenant's cluster, because every context may run a
+//! program to sign in.
+
+mod through_agent;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -12,6 +15,7 @@ use k8s_openapi::api::core::v1::{Namespace, Pod};
 use kube::api::{ListParams, LogParams};
 use kube::config::Kubeconfig;
 use kube::{Api, ResourceExt};
+use roadstead_client::Client;
 use roadstead_controllers::kube_api::{config, failed};
 use roadstead_documents::document::Kind;
 
@@ -20,7 +24,7 @@ use crate::connection::{Connection, parse_span};
 use crate::failure::{Exit, Failure, joined};
 use crate::output::{print_note, status, write_stdout};
 
-/// The most containers that `--follow` reads at once. Each needs a connection to the API server.
+/// The most containers that `--follow` reads at once through a kubeconfig. Each needs a connection to the API server.
 const MAX_FOLLOWED: usize = 32;
 
 /// Arguments of `roadstead logs`.
@@ -32,9 +36,9 @@ const MAX_FOLLOWED: usize = 32;
   roadstead logs acme --previous       # of containers that have crashed
   roadstead logs acme --kube-context production-3
 
-The logs come from the API server of the tenant's cluster, through your kubeconfig. A context matches if it, or its
-cluster, is named after the tenant's cluster, as in eu-1, admin@eu-1, kind-eu-1 or gke_project_zone_eu-1.
-The tenants of `roadstead dev` write their logs to files below DIR/clusters.")]
+The logs come from the agent of the tenant's cluster, which needs `roadstead join --allow-logs`. If the agent cannot
+answer, or with --kubeconfig or --kube-context, they come through your kubeconfig. A context matches if it, or its
+cluster, is named after the tenant's cluster, as in eu-1, admin@eu-1, kind-eu-1 or gke_project_zone_eu-1.")]
 pub struct Logs {
     /// Tenant: NAME, tenant NAME or tenant/NAME.
     #[arg(required = true, num_args = 1..=2, value_name = "NAME")]
@@ -72,7 +76,7 @@ pub struct Logs {
 
 impl Logs {
     /// # Errors
-    /// The tenant has no pods, no context leads to its cluster, or some logs cannot be read.
+    /// The tenant has no pods, neither its agent nor a kubeconfig leads to them, or some logs cannot be read.
     pub async fn run(self) -> Result<(), Failure> {
         let (name, client) = (one_of_kind(Kind::Tenant, &self.name)?, self.connection.connect()?);
         let tenant = client.tenant(&name, false).await?;
@@ -81,28 +85,32 @@ impl Logs {
             let hint = format!("`roadstead explain {name}` shows why it waits");
             return Err(Failure::failed(format!("tenant/{name} is in no cluster, so it has no logs; {state}")).hint(hint));
         };
-        // A certificate of role `client` may not read clusters.
-        let cluster = client.cluster(&binding.cluster, false).await.unwrap_or_default();
-        if cluster.status.and_then(|status| status.info).is_some_and(|info| info.version == "local") {
-            let hint = format!(
-                "its logs are the files in tenants/{namespace}/logs of the cluster's folder, such as DIR/clusters/{}",
-                cluster.name
-            );
-            return Err(Failure::failed(format!("tenant/{name} runs as local processes, not in Kubernetes")).hint(hint));
+        let mut refusal = None;
+        if self.kubeconfig.is_none() && self.kube_context.is_none() {
+            match self.ask_agent(&client, &name, String::new()).await {
+                Ok(first) if first.containers.iter().all(|it| !it.waits_for.is_empty()) => {
+                    first.containers.iter().for_each(through_agent::note_waiting);
+                    let has_pods = !first.containers.is_empty() || self.previous || self.container.is_some() || !self.pod.is_empty();
+                    return Err(self.nothing_found(&name, has_pods, &binding.cluster, &state));
+                }
+                Ok(first) => return self.print_answers(&client, &name, first).await,
+                Err(error) if through_agent::kubeconfig_may_help(&error) => refusal = Some(Failure::from(error)),
+                Err(error) => return Err(error.into()),
+            }
         }
-        let uid = cluster.spec.unwrap_or_default().uid;
-        let by_hand = format!("the tenant's pods are in the namespace {namespace} of cluster {}", binding.cluster);
-        let pods: Api<Pod> = Api::namespaced(self.connect(&binding.cluster, &uid).await.map_err(|it| it.hint(by_hand))?, &namespace);
+        let pods = match (self.pods_of(&client, &name, &binding.cluster, &namespace).await, refusal) {
+            (Ok(pods), _) => pods,
+            (Err(failure), Some(refusal)) => {
+                let mut both = joined(refusal, Failure::failed(failure.message));
+                both.hints.extend(failure.hints);
+                return Err(both);
+            }
+            (Err(failure), None) => return Err(failure),
+        };
         let listed = self.in_time(&format!("list the pods of {namespace}"), pods.list(&ListParams::default())).await?;
         let containers: Vec<(String, String)> = listed.iter().flat_map(|pod| self.containers(pod)).collect();
         if containers.is_empty() {
-            let what = match listed.items.is_empty() {
-                true => "no pods",
-                false if self.previous => "no such container that has restarted",
-                false => "no such container with logs",
-            };
-            return Err(Failure::new(Exit::NotFound, format!("tenant/{name} has {what} in {}; {state}", binding.cluster))
-                .hint(format!("`roadstead describe tenant {name}` shows details")));
+            return Err(self.nothing_found(&name, !listed.items.is_empty(), &binding.cluster, &state));
         }
         if self.follow && containers.len() > MAX_FOLLOWED {
             let message = format!("--follow reads at most {MAX_FOLLOWED} containers, and tenant/{name} has {}", containers.len());
@@ -118,6 +126,30 @@ impl Logs {
             }
         }
         results.into_iter().filter_map(Result::err).reduce(joined).map_or(Ok(()), Err)
+    }
+
+    fn nothing_found(&self, name: &str, has_pods: bool, cluster: &str, state: &str) -> Failure {
+        let what = match has_pods {
+            false => "no pods",
+            true if self.previous => "no such container that has restarted",
+            true => "no such container with logs",
+        };
+        Failure::new(Exit::NotFound, format!("tenant/{name} has {what} in {cluster}; {state}"))
+            .hint(format!("`roadstead describe tenant {name}` shows details"))
+    }
+
+    /// The pods of a tenant, through the kubeconfig.
+    async fn pods_of(&self, client: &Client, name: &str, cluster_name: &str, namespace: &str) -> Result<Api<Pod>, Failure> {
+        // A certificate of role `client` may not read clusters.
+        let cluster = client.cluster(cluster_name, false).await.unwrap_or_default();
+        if cluster.status.and_then(|status| status.info).is_some_and(|info| info.version == "local") {
+            let hint =
+                format!("its logs are the files in tenants/{namespace}/logs of the cluster's folder, such as DIR/clusters/{cluster_name}");
+            return Err(Failure::failed(format!("tenant/{name} runs as local processes, not in Kubernetes")).hint(hint));
+        }
+        let uid = cluster.spec.unwrap_or_default().uid;
+        let by_hand = format!("the tenant's pods are in the namespace {namespace} of cluster {cluster_name}");
+        Ok(Api::namespaced(self.connect(cluster_name, &uid).await.map_err(|it| it.hint(by_hand))?, namespace))
     }
 
     /// A client for the first matching context that does not lead to another cluster. `uid` is empty if it is unknown.

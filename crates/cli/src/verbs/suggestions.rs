@@ -10,7 +10,7 @@ use roadstead_class::closest_name;
 use super::kinds::Readable;
 
 /// The commands that change nothing, at any level. Every other command counts as writing, unless it only leads to further commands.
-const READING: [&str; 20] = [
+const READING: [&str; 21] = [
     "get",
     "list",
     "status",
@@ -20,6 +20,7 @@ const READING: [&str; 20] = [
     "explain",
     "events",
     "logs",
+    "outputs",
     "top",
     "watch",
     "wait",
