@@ -285,7 +285,7 @@ impl From<crate::pki::Error> for Failure {
     fn from(error: crate::pki::Error) -> Self {
         use crate::pki::Error;
         let exit = match &error {
-            Error::BadName { .. } | Error::OwnersWithoutClient(_) => Exit::Usage,
+            Error::BadName { .. } | Error::OwnersWithoutClient(_) | Error::PortalWithoutIssuer(_) => Exit::Usage,
             Error::Exists(_) | Error::Rotation(_) => Exit::Conflict,
             Error::NotInitialised(_) | Error::NotIssued(_) => Exit::NotFound,
             Error::File { .. } | Error::Damaged { .. } | Error::Crypto(_) => Exit::Failed,

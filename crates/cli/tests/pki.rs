@@ -156,9 +156,18 @@ fn private_keys_are_readable_by_their_owner_only() {
 
 #[test]
 fn certificates_of_an_issuer_work_for_clients_only() {
+    check_issuer(&Subject::new(Role::Issuer, "r1"));
+}
+
+#[test]
+fn certificates_of_a_portals_issuer_work_for_clients_only() {
+    check_issuer(&Subject::portal("r1"));
+}
+
+fn check_issuer(subject: &Subject) {
     let folder = tempfile::tempdir().expect("folder");
     let mut store = Store::init(folder.path()).expect("init");
-    let files = store.issue(&Subject::new(Role::Issuer, "r1"), 90).expect("issue");
+    let files = store.issue(subject, 90).expect("issue");
     assert!(show::read(&files.certificate).expect("show").remove(0).authority);
     let (own, key) = (std::fs::read_to_string(&files.certificate).expect("file"), std::fs::read_to_string(&files.key).expect("file"));
     let issuer = rcgen::Issuer::from_ca_cert_pem(&own, rcgen::KeyPair::from_pem(&key).expect("a key")).expect("an issuer");
@@ -182,8 +191,17 @@ fn certificates_of_an_issuer_work_for_clients_only() {
     assert!(!client(&signed(dns(), clients_use, rcgen::IsCa::NoCa)), "the certificate contains a server's name");
     assert!(!server(&signed(dns(), servers_use, rcgen::IsCa::NoCa)));
 
+    let (mut further, further_key) = (rcgen::CertificateParams::default(), rcgen::KeyPair::generate().expect("a key"));
+    further.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    let between = further.signed_by(&further_key, &issuer).expect("signed").der().clone();
+    let (further, key) = (rcgen::Issuer::new(further, further_key), rcgen::KeyPair::generate().expect("a key"));
+    let leaf = rcgen::CertificateParams::default().signed_by(&key, &further).expect("signed").der().clone();
+    assert!(!client(&[leaf, between, certificates(&files.certificate).remove(0)]), "an issuer has made a further issuer");
+
     // An issuer's certificate can be renewed and revoked like any other certificate.
-    store.renew("issuer-r1", None, false).expect("renew");
+    Store::open(folder.path()).expect("open").renew("issuer-r1", None, false).expect("renew");
+    assert_eq!(roadstead_wire::identity::is_portal_issuer(&certificates(&files.certificate)[0]), subject.portal);
+    let mut store = Store::open(folder.path()).expect("open");
     store.revoke("issuer-r1").expect("revoke");
     assert!(store.issued().iter().all(|issued| issued.revoked.is_some()));
 }

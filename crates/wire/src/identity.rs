@@ -15,6 +15,17 @@ pub const REPLICA_DNS_NAME: &str = "replica.roadstead";
 pub const SCHEME: &str = "roadstead://";
 /// The URI host that restricts a client to an owner: `roadstead://owner/OWNER`.
 pub const OWNER_HOST: &str = "owner";
+/// The further URI name that makes an issuer the issuer of a portal.
+///
+/// It must not have the scheme [`SCHEME`]. Replicas of earlier releases would not recognise such a certificate as an issuer, and would
+/// accept every role from it.
+pub const PORTAL_URI: &str = "urn:roadstead:portal";
+/// The name of a token's caller is this prefix and the token's name. Names from `roadstead pki` have no dot.
+pub const TOKEN_PREFIX: &str = "token.";
+/// For its own calls, a portal is a viewer. The viewer's name is this prefix and the name of the portal's issuer.
+pub const PORTAL_PREFIX: &str = "portal.";
+/// The gRPC metadata in which a portal sends the address of its caller. Only believe it if the caller is [`Caller::through_portal`].
+pub const CALLER_ADDRESS: &str = "roadstead-caller-address";
 
 /// The role that a certificate gives its holder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -32,7 +43,7 @@ pub enum Role {
     Client,
     /// The agent of one cluster.
     Agent,
-    /// Signs agents' certificates; may call nothing.
+    /// Signs the certificates of agents, or of a portal's callers; may call nothing.
     Issuer,
 }
 
@@ -97,6 +108,14 @@ pub enum IdentityError {
         /// The role in the certificate.
         role: Role,
     },
+    /// The issuer of a portal has signed a certificate that is not for a token or for the portal itself.
+    #[error(
+        "the certificate names {principal}, but a portal's issuer signed it, which may sign only for tokens of clients, viewers and operators"
+    )]
+    ByPortal {
+        /// The caller in the certificate.
+        principal: Principal,
+    },
     /// The name or owner is not allowed.
     #[error("the certificate contains the name {found:?}, which is not allowed: {why}")]
     Name {
@@ -117,6 +136,8 @@ pub struct Caller {
     pub owners: Vec<Owner>,
     /// `{role}:{name}`, as recorded in log entries and events.
     pub principal: Principal,
+    /// Whether the issuer of a portal has signed the certificate.
+    pub through_portal: bool,
 }
 
 impl Caller {
@@ -130,7 +151,20 @@ impl Caller {
             return Err(bad("must not be empty".to_owned()));
         }
         let principal = Principal::new(&format!("{role}:{name}")).map_err(|error| bad(error.to_string()))?;
-        Ok(Self { role, name: name.to_owned(), owners, principal })
+        Ok(Self { role, name: name.to_owned(), owners, principal, through_portal: false })
+    }
+
+    /// The name of the token with which the caller has come through a portal. `None` for a portal's own calls, and for all other callers.
+    #[must_use]
+    pub fn token(&self) -> Option<&str> {
+        self.name.strip_prefix(TOKEN_PREFIX).filter(|_| self.through_portal)
+    }
+
+    /// The URI names of a certificate for this caller.
+    #[must_use]
+    pub fn uris(&self) -> Vec<String> {
+        let owners = self.owners.iter().map(|owner| format!("{SCHEME}{OWNER_HOST}/{owner}"));
+        std::iter::once(format!("{SCHEME}{}/{}", self.role, self.name)).chain(owners).collect()
     }
 
     /// Reads the caller from the URI names of a certificate.
@@ -138,26 +172,38 @@ impl Caller {
     /// # Errors
     /// [`IdentityError`].
     pub fn from_certificate(der: &[u8]) -> Result<Self, IdentityError> {
-        let unreadable = |what: String| IdentityError::Unreadable { what };
-        let (_, certificate) = X509Certificate::from_der(der).map_err(|error| unreadable(error.to_string()))?;
-        let names = certificate.subject_alternative_name().map_err(|error| unreadable(error.to_string()))?;
-        let uris = names.iter().flat_map(|names| &names.value.general_names).filter_map(|name| match name {
-            GeneralName::URI(uri) => uri.strip_prefix(SCHEME),
-            _ => None,
-        });
-        Self::from_uris(uris)
+        Self::from_uris(uris_of(der)?.into_iter().filter_map(|uri| uri.strip_prefix(SCHEME)))
     }
 
-    /// Reads the caller from the first certificate of a chain, in which each certificate is signed by the next certificate. If the chain contains an
-    /// issuer, only the role agent is accepted.
+    /// Reads the caller from the first certificate of a chain that TLS has verified, and applies the limits of each issuer in the chain.
+    ///
+    /// A caller can add any certificate to its chain, also a forged one, because TLS ignores the certificates that it does not need. So an
+    /// issuer in the chain only ever adds limits, and a portal's caller is recognised by its name, which is signed.
     ///
     /// # Errors
     /// [`IdentityError`].
     pub fn from_chain<C: AsRef<[u8]>>(chain: &[C]) -> Result<Self, IdentityError> {
         let (leaf, above) = chain.split_first().ok_or(IdentityError::NoCertificate)?;
-        let caller = Self::from_certificate(leaf.as_ref())?;
-        let by_issuer = above.iter().any(|certificate| is_issuer(certificate.as_ref()));
-        if by_issuer && caller.role != Role::Agent { Err(IdentityError::ByIssuer { role: caller.role }) } else { Ok(caller) }
+        let mut caller = Self::from_certificate(leaf.as_ref())?;
+        for issuer in above.iter().map(AsRef::as_ref).filter(|certificate| is_issuer(certificate)) {
+            if is_portal_issuer(issuer) {
+                if !caller.may_come_through_portal() {
+                    return Err(IdentityError::ByPortal { principal: caller.principal });
+                }
+                caller.through_portal = true;
+            } else if caller.role != Role::Agent {
+                return Err(IdentityError::ByIssuer { role: caller.role });
+            }
+        }
+        Ok(caller)
+    }
+
+    fn may_come_through_portal(&self) -> bool {
+        match self.role {
+            Role::Client | Role::Operator => self.name.starts_with(TOKEN_PREFIX),
+            Role::Viewer => self.name.starts_with(TOKEN_PREFIX) || self.name.starts_with(PORTAL_PREFIX),
+            Role::Replica | Role::Admin | Role::Agent | Role::Issuer => false,
+        }
     }
 
     fn from_uris<'a>(uris: impl Iterator<Item = &'a str>) -> Result<Self, IdentityError> {
@@ -177,10 +223,27 @@ impl Caller {
     }
 }
 
+fn uris_of(der: &[u8]) -> Result<Vec<&str>, IdentityError> {
+    let unreadable = |what: String| IdentityError::Unreadable { what };
+    let (_, certificate) = X509Certificate::from_der(der).map_err(|error| unreadable(error.to_string()))?;
+    let names = certificate.subject_alternative_name().map_err(|error| unreadable(error.to_string()))?;
+    let uris = names.iter().flat_map(|names| &names.value.general_names).filter_map(|name| match name {
+        GeneralName::URI(uri) => Some(*uri),
+        _ => None,
+    });
+    Ok(uris.collect())
+}
+
 /// Whether a certificate has the role issuer.
 #[must_use]
 pub fn is_issuer(der: &[u8]) -> bool {
     Caller::from_certificate(der).is_ok_and(|caller| caller.role == Role::Issuer)
+}
+
+/// Whether a certificate has the role issuer and the name [`PORTAL_URI`].
+#[must_use]
+pub fn is_portal_issuer(der: &[u8]) -> bool {
+    is_issuer(der) && uris_of(der).is_ok_and(|uris| uris.contains(&PORTAL_URI))
 }
 
 /// The digest of a token. The service stores the digest only.
@@ -202,6 +265,46 @@ mod tests {
         let caller = read(&["client/shop-portal", "owner/acme-gmbh", "owner/bolt"]).unwrap();
         assert_eq!(caller.principal.as_str(), "client:shop-portal");
         assert_eq!(caller.owners.iter().map(Owner::as_str).collect::<Vec<_>>(), ["acme-gmbh", "bolt"]);
+    }
+
+    fn certificate(uris: &[&str]) -> Vec<u8> {
+        let mut params = rcgen::CertificateParams::default();
+        params.subject_alt_names = uris.iter().map(|uri| rcgen::SanType::URI((*uri).try_into().unwrap())).collect();
+        params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap().der().to_vec()
+    }
+
+    const PORTAL: &[&str] = &["roadstead://issuer/web", PORTAL_URI];
+    const ISSUER: &[&str] = &["roadstead://issuer/r1"];
+
+    fn below(issuers: &[&[&str]], caller: &str) -> Result<Caller, IdentityError> {
+        let leaf = certificate(&[&format!("{SCHEME}{caller}")]);
+        Caller::from_chain(&std::iter::once(leaf).chain(issuers.iter().map(|uris| certificate(uris))).collect::<Vec<_>>())
+    }
+
+    #[test]
+    fn a_portal_signs_only_for_tokens_and_for_itself() {
+        for role in Role::ALL {
+            let token = below(&[PORTAL], &format!("{role}/token.shop")).ok().and_then(|caller| caller.token().map(str::to_owned));
+            assert_eq!(token.as_deref(), [Role::Client, Role::Viewer, Role::Operator].contains(&role).then_some("shop"), "{role}");
+            assert_eq!(below(&[PORTAL], &format!("{role}/portal.web")).is_ok(), role == Role::Viewer, "{role}");
+            assert!(matches!(below(&[PORTAL], &format!("{role}/alice")), Err(IdentityError::ByPortal { .. })), "{role}");
+        }
+        let own = below(&[PORTAL], "viewer/portal.web").unwrap();
+        assert_eq!((own.through_portal, own.token()), (true, None));
+        assert_eq!(below(&[], "client/token.shop").unwrap().token(), None);
+    }
+
+    #[test]
+    fn a_second_issuer_in_the_chain_lifts_no_limit() {
+        for issuers in [[PORTAL, ISSUER], [ISSUER, PORTAL]] {
+            assert!(below(&issuers, "operator/token.shop").is_err() && below(&issuers, "agent/eu-1").is_err());
+        }
+    }
+
+    #[test]
+    fn a_portals_issuer_is_an_ordinary_issuer_for_a_reader_of_role_names() {
+        assert!(!PORTAL_URI.starts_with(SCHEME));
+        assert_eq!(Caller::from_certificate(&certificate(PORTAL)).unwrap().role, Role::Issuer);
     }
 
     #[test]

@@ -9,6 +9,9 @@ use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor, MethodDes
 use roadstead_api::v1;
 use tonic::Status;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
+use tonic::codegen::http::uri::PathAndQuery;
+
+const OPTIONS: SerializeOptions = SerializeOptions::new().skip_default_fields(false).stringify_64_bit_integers(false);
 
 static API: LazyLock<DescriptorPool> =
     LazyLock::new(|| DescriptorPool::decode(v1::DESCRIPTORS).expect("the build wrote valid descriptors"));
@@ -17,6 +20,17 @@ static API: LazyLock<DescriptorPool> =
 #[must_use]
 pub fn method(service: &str, name: &str) -> Option<MethodDescriptor> {
     API.get_service_by_name(&format!("roadstead.v1.{service}"))?.methods().find(|method| method.name() == name)
+}
+
+/// All methods of the public API.
+pub fn methods() -> impl Iterator<Item = MethodDescriptor> {
+    API.services().flat_map(|service| service.methods().collect::<Vec<_>>())
+}
+
+/// The path of a method in gRPC, as in `/roadstead.v1.FleetService/GetCluster`.
+#[must_use]
+pub fn grpc_path(method: &MethodDescriptor) -> PathAndQuery {
+    format!("/{}/{}", method.parent_service().full_name(), method.name()).try_into().expect("the names in a proto are valid in a path")
 }
 
 /// Reads a message.
@@ -33,8 +47,16 @@ pub fn from_json(kind: MessageDescriptor, json: &[u8]) -> Result<DynamicMessage,
 /// A time or a duration is out of range.
 pub fn to_json(message: &DynamicMessage) -> Result<Vec<u8>, serde_json::Error> {
     let mut json = serde_json::Serializer::new(Vec::new());
-    message.serialize_with_options(&mut json, &SerializeOptions::new().skip_default_fields(false).stringify_64_bit_integers(false))?;
+    message.serialize_with_options(&mut json, &OPTIONS)?;
     Ok(json.into_inner())
+}
+
+/// Like [`to_json`], but returns a tree.
+///
+/// # Errors
+/// A time or a duration is out of range.
+pub fn to_value(message: &DynamicMessage) -> Result<serde_json::Value, serde_json::Error> {
+    message.serialize_with_options(serde_json::value::Serializer, &OPTIONS)
 }
 
 /// Encodes any message, and decodes messages of one type.

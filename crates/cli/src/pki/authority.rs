@@ -152,7 +152,7 @@ impl Authority {
                 params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
                 params.key_usages.push(KeyUsagePurpose::KeyCertSign);
                 // An issuer may sign only DNS names below `agents.invalid`, so it cannot create certificates for servers. Replicas accept
-                // only agents' certificates from an issuer.
+                // only agents' certificates from an issuer, or only those of tokens from a portal's issuer.
                 let no_server = vec![GeneralSubtree::DnsName("agents.invalid".to_owned())];
                 params.name_constraints = Some(NameConstraints { permitted_subtrees: no_server, excluded_subtrees: Vec::new() });
             }

@@ -15,7 +15,7 @@ pub mod verbs;
 use std::fmt;
 
 use roadstead_core::model::{Name, Owner};
-use roadstead_wire::identity::{OWNER_HOST, SCHEME};
+use roadstead_wire::identity::{OWNER_HOST, PORTAL_URI, SCHEME};
 pub use roadstead_wire::identity::{REPLICA_DNS_NAME, Role};
 use serde::{Deserialize, Serialize};
 
@@ -34,6 +34,9 @@ pub struct Subject {
     /// Further DNS names and addresses of a replica.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hosts: Vec<String>,
+    /// Whether an issuer signs for a portal instead of for agents.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub portal: bool,
 }
 
 /// Errors of certificates and their folder.
@@ -52,6 +55,9 @@ pub enum Error {
     /// Owners were given for a role other than client.
     #[error("--owner is allowed for role client only, not for role {0}")]
     OwnersWithoutClient(Role),
+    /// A role other than issuer was marked for a portal.
+    #[error("--portal is allowed for role issuer only, not for role {0}")]
+    PortalWithoutIssuer(Role),
     /// The folder already has an authority.
     #[error("{0} already has an authority; replace it with `roadstead pki rotate-ca`")]
     Exists(String),
@@ -91,13 +97,19 @@ impl Subject {
     /// A subject without owners and hosts.
     #[must_use]
     pub fn new(role: Role, name: &str) -> Self {
-        Self { role, name: name.to_owned(), owners: Vec::new(), hosts: Vec::new() }
+        Self { role, name: name.to_owned(), owners: Vec::new(), hosts: Vec::new(), portal: false }
+    }
+
+    /// The issuer of a portal.
+    #[must_use]
+    pub fn portal(name: &str) -> Self {
+        Self { portal: true, ..Self::new(Role::Issuer, name) }
     }
 
     /// Checks the names.
     ///
     /// # Errors
-    /// [`Error::BadName`], [`Error::OwnersWithoutClient`].
+    /// [`Error::BadName`], [`Error::OwnersWithoutClient`], [`Error::PortalWithoutIssuer`].
     pub fn check(&self) -> Result<(), Error> {
         let bad = |what, text: &str, reason: String| Error::BadName { what, text: roadstead_documents::read::shortened(text), reason };
         // The name must be valid in a URI, in a file name, and as the name of a cluster, because an agent has its cluster's name.
@@ -107,6 +119,9 @@ impl Subject {
         }
         if !self.owners.is_empty() && self.role != Role::Client {
             return Err(Error::OwnersWithoutClient(self.role));
+        }
+        if self.portal && self.role != Role::Issuer {
+            return Err(Error::PortalWithoutIssuer(self.role));
         }
         Ok(())
     }
@@ -121,7 +136,8 @@ impl Subject {
     #[must_use]
     pub fn uris(&self) -> Vec<String> {
         let owners = self.owners.iter().map(|owner| format!("{SCHEME}{OWNER_HOST}/{owner}"));
-        std::iter::once(format!("{SCHEME}{}/{}", self.role, self.name)).chain(owners).collect()
+        let portal = self.portal.then(|| PORTAL_URI.to_owned());
+        std::iter::once(format!("{SCHEME}{}/{}", self.role, self.name)).chain(owners).chain(portal).collect()
     }
 }
 

@@ -23,6 +23,7 @@ pub enum Pki {
   roadstead pki issue admin alice --dir pki
   roadstead pki issue client shop-portal --owner acme-gmbh --dir pki
   roadstead pki issue issuer r1 --dir pki    # r1 signs agents' certificates
+  roadstead pki issue issuer portal --portal --dir pki
   roadstead pki issue agent eu-1 --dir pki   # for the agent of cluster eu-1")]
     Issue(Issue),
     /// Renew certificates before they expire. Running replicas load them without a restart.
@@ -81,6 +82,9 @@ pub struct Issue {
     /// Additional DNS name or address of a replica; repeatable.
     #[arg(long = "host")]
     hosts: Vec<String>,
+    /// Make an issuer for `roadstead portal`: it signs for tokens instead of agents.
+    #[arg(long)]
+    portal: bool,
     /// Days that the certificate is valid.
     #[arg(long, default_value_t = CERTIFICATE_DAYS, value_parser = clap::value_parser!(u64).range(1..=3650))]
     days: u64,
@@ -174,7 +178,7 @@ fn init(folder: &Folder) -> Result<(), Failure> {
 
 impl Issue {
     fn run(self) -> Result<(), Failure> {
-        let subject = Subject { role: self.role, name: self.name, owners: self.owners, hosts: self.hosts };
+        let subject = Subject { role: self.role, name: self.name, owners: self.owners, hosts: self.hosts, portal: self.portal };
         let mut store = Store::open(&self.folder.dir)?;
         let files = store.issue(&subject, self.days)?;
         print_line!("{}", files.certificate.display());
@@ -247,7 +251,8 @@ fn row(store: &Store, issued: &Issued) -> Cells {
         None => "valid".to_owned(),
     };
     let owners = if issued.subject.owners.is_empty() { "-".to_owned() } else { issued.subject.owners.join(",") };
-    vec![issued.subject.file_stem(), issued.subject.role.to_string(), owners, date(issued.not_after), state, issued.serial.clone()]
+    let role = format!("{}{}", issued.subject.role, if issued.subject.portal { " (portal)" } else { "" });
+    vec![issued.subject.file_stem(), role, owners, date(issued.not_after), state, issued.serial.clone()]
 }
 
 fn date(seconds: u64) -> String {

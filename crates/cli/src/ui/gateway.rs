@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use axum::http::uri::PathAndQuery;
 use prost_reflect::{DynamicMessage, MethodDescriptor, Value};
 use roadstead_client::{Client, Services, request_id};
-use roadstead_wire::json::{DynamicCodec, from_json, method, to_json};
+use roadstead_wire::json::{DynamicCodec, from_json, grpc_path, method, to_json};
 use tonic::{Request, Response, Status};
 
 use crate::failure::{Exit, Failure};
@@ -61,11 +60,9 @@ fn parse(method: &MethodDescriptor, json: &[u8]) -> Result<DynamicMessage, serde
 }
 
 async fn send(services: Services, method: MethodDescriptor, request: DynamicMessage) -> Result<Response<DynamicMessage>, Status> {
-    let path = format!("/{}/{}", method.parent_service().full_name(), method.name());
-    let path = PathAndQuery::try_from(path).map_err(|error| Status::internal(error.to_string()))?;
     let mut client = services.any();
     client.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
-    client.unary(Request::new(request), path, DynamicCodec { answer: method.output() }).await
+    client.unary(Request::new(request), grpc_path(&method), DynamicCodec { answer: method.output() }).await
 }
 
 /// Turns `ListClusters` into `list clusters`, which begins the message of a failure.
