@@ -32,7 +32,7 @@ const PURE: [(&str, &[&str]); 4] = [
 ];
 
 /// The crates of this workspace that each crate may depend on. Lower crates never depend on higher ones.
-const DIRECTION: [(&str, &[&str]); 20] = [
+const DIRECTION: [(&str, &[&str]); 21] = [
     ("roadstead-core", &[]),
     ("roadstead-consensus", &["roadstead-core"]),
     ("roadstead-forecast", &["roadstead-core"]),
@@ -45,6 +45,7 @@ const DIRECTION: [(&str, &[&str]); 20] = [
     ("roadstead-seal", &["roadstead-core"]),
     ("roadstead-wire", &["roadstead-api", "roadstead-class", "roadstead-core", "roadstead-seal"]),
     ("roadstead-client", &["roadstead-api", "roadstead-wire"]),
+    ("roadstead-portal", &["roadstead-api", "roadstead-client", "roadstead-core", "roadstead-wire"]),
     ("roadstead-documents", &["roadstead-api", "roadstead-class", "roadstead-core", "roadstead-wire"]),
     (
         "roadstead-agent",
@@ -78,6 +79,7 @@ const DIRECTION: [(&str, &[&str]); 20] = [
         "roadstead-cli",
         &[
             "roadstead-seal",
+            "roadstead-portal",
             "roadstead-agent",
             "roadstead-api",
             "roadstead-class",

@@ -8,6 +8,7 @@ mod help;
 mod suggestions;
 mod output;
 mod pki;
+mod portal;
 mod replays;
 mod replicas;
 mod service;

@@ -132,7 +132,8 @@ pub(crate) fn retry_delay(status: &Status) -> Option<Duration> {
 }
 
 /// Why an attempt failed, and whether this is the replica's answer (`true`) or an error of the connection (`false`).
-pub(crate) fn reason_of(status: &Status) -> (String, bool) {
+#[must_use]
+pub fn reason_of(status: &Status) -> (String, bool) {
     match std::error::Error::source(status) {
         Some(source) => (with_causes(source), false),
         None if status.message().is_empty() => (status.code().description().to_owned(), true),

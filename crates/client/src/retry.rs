@@ -297,6 +297,13 @@ fn may_retry(status: &Status, asked_to_wait: Option<Duration>) -> bool {
     }
 }
 
+/// The shortest pause before a retry with the same request id. `None` if such a retry cannot succeed.
+#[must_use]
+pub fn retry_pause(status: &Status) -> Option<Duration> {
+    let asked_to_wait = retry_delay(status);
+    may_retry(status, asked_to_wait).then(|| asked_to_wait.unwrap_or_default())
+}
+
 /// A random time between half of `pause` and `pause`, so that clients do not all retry at the same moment.
 fn jittered(pause: Duration) -> Duration {
     let half = pause / 2;

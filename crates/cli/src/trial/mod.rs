@@ -6,20 +6,23 @@
 //! DIR/r1/ ...      data of the replicas
 //! DIR/examples/    documents to try
 //! DIR/clusters/    local clusters of `dev`
-//! DIR/http-port    the port at which their tenants answer
+//! DIR/http-port    the port at which their tenants answer; likewise portal-port and metrics-port
+//! DIR/token        the secret of the token for the portal
 //! ```
 //! The replicas are real: they write logs to disk, and use mutual TLS on loopback addresses.
 //!
 //! In reading order: this module (the folder), [`replicas`] (starts replicas), [`agents`] (model clusters of `demo`), [`local`] (local
-//! clusters of `dev`), [`entry`] (their tenants' URLs), [`examples`] (example documents).
+//! clusters of `dev`), [`entry`] (their tenants' URLs), [`portal`], [`examples`] (example documents).
 
 pub mod examples;
 pub mod replicas;
 pub mod agents;
 pub mod local;
 pub mod entry;
+pub mod portal;
 pub mod cloud;
 
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -32,6 +35,7 @@ use roadstead_server::config::free_loopback_address;
 use roadstead_server::lifecycle;
 use roadstead_server::log::Backend;
 use roadstead_server::tls::{Tls, TlsFiles};
+use tokio::net::TcpListener;
 
 use crate::apply::{ApplyOptions, apply_all};
 use crate::config::Config;
@@ -256,6 +260,21 @@ pub async fn until_reported(client: &Client) -> Result<(), Failure> {
 #[must_use]
 pub fn count(loaded: &[Loaded], kind: Kind) -> usize {
     loaded.iter().filter(|item| item.document.spec.kind() == kind).count()
+}
+
+/// Listens on loopback, at the port that `file` has from the last start. If there is none or it is taken, the system chooses a port, which
+/// is then stored in `file`.
+///
+/// # Errors
+/// No port is free, or the file cannot be written.
+pub async fn listen_again(file: &Path) -> Result<TcpListener, Failure> {
+    let last = std::fs::read_to_string(file).ok().and_then(|text| text.trim().parse().ok()).unwrap_or(0);
+    let listener = TcpListener::bind(&[last, 0].map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)))[..]).await?;
+    let port = listener.local_addr()?.port();
+    if port != last {
+        std::fs::write(file, format!("{port}\n")).map_err(|error| Failure::failed(format!("cannot write {}: {error}", file.display())))?;
+    }
+    Ok(listener)
 }
 
 fn free_address() -> Result<String, Failure> {

@@ -9,6 +9,9 @@ use clap::Args;
 use roadstead_api::v1;
 use roadstead_client::{Client, send};
 use roadstead_documents::document::Kind;
+use roadstead_portal::DEFAULT_RATE;
+use roadstead_server::config::Listen;
+use roadstead_server::listener::raise_open_files;
 
 use super::backup::keys::public_key;
 use crate::failure::Failure;
@@ -19,7 +22,8 @@ use crate::trial::agents::capacities;
 use crate::trial::cloud::LocalCloud;
 use crate::trial::entry::LocalEntry;
 use crate::trial::local::LocalClusters;
-use crate::trial::{Trial, count, declare, replicas, until_reported, until_voters};
+use crate::trial::portal::LocalPortal;
+use crate::trial::{Trial, count, declare, listen_again, replicas, until_reported, until_voters};
 
 /// Interval at which `dev` looks for new clusters, orders and URLs.
 const NEW_CLUSTERS_INTERVAL: Duration = Duration::from_secs(1);
@@ -35,7 +39,7 @@ const EXAMPLE_CLUSTERS: usize = 20;
   roadstead dev --port 7420            # replicas on 7420, 7421 and 7422
   roadstead dev --down own-fra-1       # rehearse a failover
 
-`dev` needs only this binary. It runs real replicas with mutual TLS on loopback. A cluster is a folder in DIR/clusters, a volume is a
+`dev` needs only this binary. It runs real replicas with mutual TLS, and a portal, on loopback. A cluster is a folder in DIR/clusters, a volume is a
 folder in it, and a workload is a process that runs the class's `local` command. These processes have no limits: run only classes that
 you trust. A later start with the same folder continues with the same data.
 A model cloud carries out the orders of pools with a `cloud`; it rents nothing. Try DIR/examples/spillover/model.yaml with --clusters 0.")]
@@ -80,7 +84,10 @@ impl Dev {
             trial.plans.len(),
             trial.folder.display()
         ));
-        let running = replicas::start_all_here(&trial).await?;
+        raise_open_files();
+        let probes = listen_again(&trial.folder.join("metrics-port")).await?.into_std()?;
+        let metrics = probes.local_addr()?;
+        let running = replicas::start_all_with_probes(&trial, Some(Listen::Bound(probes))).await?;
         // The replicas have started, so no other `dev` uses this folder.
         fleet.stop_leftovers(&trial)?;
         let mut entry = LocalEntry::start(&trial.folder, fleet.gates()).await?;
@@ -97,9 +104,14 @@ impl Dev {
         until_reported(&client).await?;
         let mut has_store = declare_store(&trial, &client).await.is_ok();
         let config = trial.write_config()?;
+        let (portal, over_http) = match start_portal(&mut trial, &client).await {
+            Ok((portal, commands)) => (Some(portal), commands),
+            Err(failure) => (None, format!("The portal does not run: {}\n", failure.message)),
+        };
+        let over_http = format!("{over_http}\nMetrics of the first replica: http://{metrics}/metrics\n");
         // Both outlive the loop below, so that a signal during a round is not lost.
         let (mut interrupt, mut termination) = (pin!(tokio::signal::ctrl_c()), pin!(terminated()));
-        out(&self.greeting(&trial, fleet.len(), count(&documents, Kind::Class), &config));
+        out(&self.greeting(&trial, fleet.len(), count(&documents, Kind::Class), &config, &over_http));
         for cluster in &self.down {
             out(&format!(
                 "cluster/{cluster} is down, and counts as silent after the policy's silentAfter; try `roadstead plan failover {cluster}`\n"
@@ -121,6 +133,9 @@ impl Dev {
             }
         }
         out("\nstopping ...\n");
+        if let Some(local) = portal {
+            local.portal.shutdown().await;
+        }
         fleet.end().await;
         entry.end().await;
         for server in running {
@@ -130,7 +145,7 @@ impl Dev {
         Ok(())
     }
 
-    fn greeting(&self, trial: &Trial, clusters: usize, classes: usize, config: &std::path::Path) -> String {
+    fn greeting(&self, trial: &Trial, clusters: usize, classes: usize, config: &std::path::Path, over_http: &str) -> String {
         let servers: Vec<&str> = trial.plans.iter().map(|plan| plan.info.client_address.as_str()).collect();
         let examples = trial.folder.join("examples");
         let folder = trial.folder.join("clusters");
@@ -155,12 +170,27 @@ Try in another terminal:
   roadstead cordon own-fra-1
   roadstead delete tenant first && roadstead undelete first
 
+{over_http}
 Ctrl-C stops everything. The same command continues with the same data.
 ",
             servers.len(),
             servers.join(", ")
         )
     }
+}
+
+/// Starts the portal. Also returns the commands that call it.
+async fn start_portal(trial: &mut Trial, client: &Client) -> Result<(LocalPortal, String), Failure> {
+    let portal = LocalPortal::start(trial, DEFAULT_RATE).await?;
+    let (address, secret) = (portal.address, portal.secret(trial, client).await?);
+    let commands = format!(
+        r#"Or with HTTP and JSON, as a client of all owners (/openapi.json describes the calls):
+  export ROADSTEAD_PORTAL=http://{address}
+  export ROADSTEAD_TOKEN={secret}
+  curl $ROADSTEAD_PORTAL/v1/PlaceTenant -H "Authorization: Bearer $ROADSTEAD_TOKEN" -d '{{"name": "second", "spec": {{"owner": "me", "class": "shop-small"}}}}'
+"#
+    );
+    Ok((portal, commands))
 }
 
 /// Declares the backup store `local` unless the fleet has a store. Fails until the replicas have raised their feature level.
@@ -220,7 +250,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let trial = Trial::prepare(folder.path(), 1).unwrap();
         let dev = Dev { data: folder.path().to_owned(), clusters: 3, replicas: 1, port: None, down: Vec::new(), log_filter: String::new() };
-        let waits = |clusters| dev.greeting(&trial, clusters, 1, folder.path()).contains("tenants.yaml --wait");
+        let waits = |clusters| dev.greeting(&trial, clusters, 1, folder.path(), "").contains("tenants.yaml --wait");
         assert!(waits(count(&trial.fleet_documents(usize::MAX).unwrap(), Kind::Cluster)) && !waits(3));
     }
 
