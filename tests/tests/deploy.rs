@@ -98,6 +98,10 @@ fn every_flag_in_deploy_exists() -> Result<()> {
             ensure!(!flag.starts_with("--") || known.contains(flag), "`roadstead {}` has no {flag}", command.join(" "));
         }
     }
+    let known = flags(&help(&["portal"])?);
+    for flag in flags(&(text("systemd/roadstead-portal.service")? + &text("helm/roadstead/templates/_portal.tpl")?)) {
+        ensure!(known.contains(&flag), "`roadstead portal` has no {flag}");
+    }
     let begin = &of_kind(&set, "StatefulSet")?["spec"]["template"]["spec"]["initContainers"][0]["args"];
     let known = flags(&help(&["server", "prepare"])?);
     for flag in flags(&begin.to_string()) {

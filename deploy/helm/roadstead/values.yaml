@@ -44,3 +44,23 @@ extraArgs: []
 podAnnotations: {}
 # Merged into the pods' spec, as for nodeSelector, tolerations or affinity. A list replaces the chart's list of the same name.
 podSpec: {}
+
+# Serves the API as HTTP and JSON, for callers with a token. With `certificates.secret`, that Secret also needs portal.crt and portal.key,
+# from `roadstead pki issue issuer portal --portal`.
+portal:
+  enabled: false
+  replicas: 2
+  # Set either `tlsSecret` or `behindEntry`. The Secret has tls.crt and tls.key for the portal's hostname.
+  tlsSecret: ""
+  # Serves plain HTTP, because an Ingress or a Gateway ends TLS. Let only that entry connect to the portal.
+  behindEntry: false
+  service:
+    type: ClusterIP
+    annotations: {}
+  resources:
+    requests: {cpu: 200m, memory: 256Mi}
+    limits: {memory: 2Gi}
+  # Further flags of `roadstead portal`, such as --rate=1000.
+  extraArgs: []
+  # Merged into the spec of the portal's pods.
+  podSpec: {}

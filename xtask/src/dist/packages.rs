@@ -8,8 +8,8 @@ use super::Release;
 use super::archive::{Compression, copy, entries, gzip, normalise_modes, read, set_mode, tar_gz, time_unix_s, write};
 use crate::command::{command, output, root};
 
-/// The systemd unit of a replica.
-const UNIT: &str = "roadstead@.service";
+/// The systemd units of a replica and of the portal.
+const UNITS: [&str; 2] = ["roadstead@.service", "roadstead-portal.service"];
 /// The program's path in the units of deploy/systemd.
 const LOCAL_PROGRAM: &str = "/usr/local/bin/roadstead";
 
@@ -18,7 +18,9 @@ pub(super) fn tar_file(release: &Release) -> Result<PathBuf> {
     let (folder, stem) = (release.work.join("tar"), release.program.file_stem());
     let prefix = folder.join(&stem);
     install(release, &prefix, "site-functions")?;
-    copy(&root().join("deploy/systemd").join(UNIT), &prefix.join("lib/systemd/system").join(UNIT))?;
+    for unit in UNITS {
+        copy(&root().join("deploy/systemd").join(unit), &prefix.join("lib/systemd/system").join(unit))?;
+    }
     let archive = release.into.join(format!("{stem}.tar.gz"));
     tar_gz(&folder, &archive, release.compression)?;
     Ok(archive)
@@ -29,8 +31,10 @@ pub(super) fn debian(release: &Release) -> Result<PathBuf> {
     let (folder, program, sources) = (release.work.join("debian"), &release.program, root().join("deploy/debian"));
     let prefix = folder.join("usr");
     install(release, &prefix, "vendor-completions")?;
-    let unit = read(&root().join("deploy/systemd").join(UNIT))?.replace(LOCAL_PROGRAM, "/usr/bin/roadstead");
-    write(&prefix.join("lib/systemd/system").join(UNIT), unit)?;
+    for unit in UNITS {
+        let text = read(&root().join("deploy/systemd").join(unit))?.replace(LOCAL_PROGRAM, "/usr/bin/roadstead");
+        write(&prefix.join("lib/systemd/system").join(unit), text)?;
+    }
     copy(&sources.join("copyright"), &prefix.join("share/doc/roadstead/copyright"))?;
 
     // In Debian's order of versions, only `~` puts a pre-release before its release.
@@ -81,7 +85,9 @@ fn install(release: &Release, prefix: &Path, zsh_folder: &str) -> Result<()> {
     }
     copy(&release.licences, &share.join("doc/roadstead"))?;
     let examples = share.join("doc/roadstead/examples");
-    copy(&root().join("deploy/systemd/r1.env"), &examples.join("r1.env"))?;
+    for settings in ["r1.env", "portal.env"] {
+        copy(&root().join("deploy/systemd").join(settings), &examples.join(settings))?;
+    }
     copy(&root().join("deploy/prometheus"), &examples.join("prometheus"))
 }
 

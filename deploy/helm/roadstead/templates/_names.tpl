@@ -8,9 +8,13 @@
 {{ .Release.Name }}-replicas.{{ .Release.Namespace }}.svc
 {{- end }}
 
+{{- define "roadstead.image" -}}
+{{ .Values.image | default (print "roadstead:" .Chart.AppVersion) | quote }}
+{{- end }}
+
 {{/* The fields that both containers of a replica have. */}}
 {{- define "roadstead.container" -}}
-image: {{ .Values.image | default (print "roadstead:" .Chart.AppVersion) | quote }}
+image: {{ include "roadstead.image" . }}
 resources: {{ toJson .Values.resources }}
 securityContext:
   allowPrivilegeEscalation: false

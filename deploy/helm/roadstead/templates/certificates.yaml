@@ -73,6 +73,25 @@ spec:
   renewBefore: 1440h
   # The signing library reads only keys in this encoding.
   privateKey: {algorithm: ECDSA, size: 256, encoding: PKCS8}
+{{- if ($.Values.portal | default dict).enabled }}
+---
+# With this certificate, the portal signs the certificates of its callers.
+apiVersion: cert-manager.io/v1
+kind: Certificate
+metadata:
+  name: {{ $name }}-portal-issuer
+  namespace: {{ $.Release.Namespace }}
+  labels: {{ include "roadstead.portalLabels" $ }}
+spec:
+  secretName: {{ $name }}-portal-issuer
+  issuerRef: {{ toJson $issuer }}
+  commonName: issuer:portal
+  uris: ["roadstead://issuer/portal", "urn:roadstead:portal"]
+  isCA: true
+  usages: [digital signature, cert sign, client auth]
+  nameConstraints: {critical: true, permitted: {dnsDomains: [agents.invalid]}}
+  privateKey: {algorithm: ECDSA, size: 256, encoding: PKCS8}
+{{- end }}
 {{- range .admins }}
 ---
 apiVersion: cert-manager.io/v1
