@@ -9,6 +9,7 @@ mod core_place;
 mod report;
 mod durable;
 mod stream;
+mod portal;
 mod read;
 mod watch;
 mod failover;
@@ -33,10 +34,11 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Every benchmark and what it measures.
-const BENCHES: [(&str, &str); 31] = [
+const BENCHES: [(&str, &str); 32] = [
     ("core-place", "placements per second of the scheduler alone, 1,000 clusters, one core"),
     ("durable-place", "durable placements per second, one per request, against etcd"),
     ("durable-stream", "durable placements per second, streamed, against etcd"),
+    ("portal", "placements per second through the portal, and the latency that it adds, against gRPC"),
     ("read", "linearizable reads per second, against etcd"),
     ("watch", "lag of 1,003 watchers under 10,000 placements per second"),
     ("failover", "time to the next acknowledged placement after the leader is killed or stopped"),
@@ -94,6 +96,7 @@ fn run(name: &str, arguments: &[String]) -> anyhow::Result<Option<report::Report
         "core-place" => core_place::run(arguments).map(Some),
         "durable-place" => runtime.block_on(durable::place(arguments)).map(Some),
         "durable-stream" => runtime.block_on(durable::stream(arguments)).map(Some),
+        "portal" => runtime.block_on(portal::run(arguments)).map(Some),
         "read" => runtime.block_on(read::run(arguments)).map(Some),
         "watch" => runtime.block_on(watch::run(arguments)).map(Some),
         "failover" => runtime.block_on(failover::run(arguments)).map(Some),
