@@ -1,26 +1,7 @@
 """Client for Roadstead's placement service. The messages and stubs are in `roadstead.v1`."""
 
-from collections.abc import Iterable
-from os import PathLike
-from pathlib import Path
+from roadstead.connection import REPLICA_NAME, connect
+from roadstead.replicas import Replicas, reason, request_id
+from roadstead.waiting import NotReached, wait
 
-import grpc
-
-# Every replica's certificate has this name, whatever its address is.
-REPLICA_NAME = "replica.roadstead"
-
-
-def connect(
-    address: str, *, ca: str | PathLike, cert: str | PathLike, key: str | PathLike, options: Iterable[tuple[str, str | int]] = ()
-) -> grpc.Channel:
-    """Returns a channel with mutual TLS to the replica at `address` (HOST:PORT).
-
-    `ca`, `cert` and `key` are PEM files: the trusted authorities, the caller's certificate and its key. `options` are
-    further channel options of gRPC, such as a retry policy.
-    """
-    credentials = grpc.ssl_channel_credentials(
-        root_certificates=Path(ca).read_bytes(),
-        private_key=Path(key).read_bytes(),
-        certificate_chain=Path(cert).read_bytes(),
-    )
-    return grpc.secure_channel(address, credentials, [("grpc.ssl_target_name_override", REPLICA_NAME), *options])
+__all__ = ["REPLICA_NAME", "NotReached", "Replicas", "connect", "reason", "request_id", "wait"]
