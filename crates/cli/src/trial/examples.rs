@@ -5,7 +5,7 @@ use std::path::Path;
 use crate::failure::Failure;
 
 /// Path of each file below `examples/`, and the file's content.
-const FILES: [(&str, &str); 35] = [
+const FILES: [(&str, &str); 38] = [
     ("README.md", include_str!("../../../../examples/README.md")),
     ("policy.yaml", include_str!("../../../../examples/policy.yaml")),
     ("pools.yaml", include_str!("../../../../examples/pools.yaml")),
@@ -40,6 +40,9 @@ const FILES: [(&str, &str); 35] = [
     ("history/more-racks.yaml", include_str!("../../../../examples/history/more-racks.yaml")),
     ("history/signups.csv", include_str!("../../../../examples/history/signups.csv")),
     ("website/site.yaml", include_str!("../../../../examples/website/site.yaml")),
+    ("backend/class.yaml", include_str!("../../../../examples/backend/class.yaml")),
+    ("backend/backend.sh", include_str!("../../../../examples/backend/backend.sh")),
+    ("backend/backend.py", include_str!("../../../../examples/backend/backend.py")),
     ("what-if/unplaceable.yaml", include_str!("../../../../examples/what-if/unplaceable.yaml")),
 ];
 
