@@ -1,11 +1,10 @@
 """Tests of the client package for Python. They run in this order, because later tests use the state that earlier tests create."""
 
-import os
 import time
-import uuid
 
 import grpc
 from google.protobuf import duration_pb2
+from roadstead import request_id
 from roadstead.v1 import admin_pb2, admin_pb2_grpc, fleet_pb2, fleet_pb2_grpc, placement_pb2, placement_pb2_grpc, types_pb2
 
 GIB = 1 << 30
@@ -19,12 +18,6 @@ def check_ready(replica) -> None:
         status = admin_pb2_grpc.AdminServiceStub(channel).GetStatus(admin_pb2.GetStatusRequest(), timeout=2)
         fleet_pb2_grpc.FleetServiceStub(channel).ListPools(fleet_pb2.ListPoolsRequest(), timeout=2)
         assert status.group_id
-
-
-def request_id() -> str:
-    """A new UUIDv7. A repeated request with the same id has no second effect."""
-    random = int.from_bytes(os.urandom(7), "big")
-    return str(uuid.UUID(int=int(time.time() * 1000) << 80 | 0x7 << 76 | 0b10 << 62 | random))
 
 
 def spec(owner: str = "acme-gmbh", **constraints) -> types_pb2.TenantSpec:

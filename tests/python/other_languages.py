@@ -45,7 +45,7 @@ def claims(packages: Path, folder: Path) -> list:
         project = folder / "go"
         project.mkdir()
         run(["tar", "--extract", "--strip-components=1", "--file", archive], project)
-        run(["go", "build", *GO_FLAGS, "-o", "place", "./examples/place"], project, CGO_ENABLED="0")
+        run(["go", "build", *GO_FLAGS, "-o", ".", "./examples/..."], project, CGO_ENABLED="0")
         check_example(replica, [project / "place"], project, "from-go")
 
     def the_typescript_client_places_and_watches_a_tenant(replica) -> None:
@@ -54,7 +54,8 @@ def claims(packages: Path, folder: Path) -> list:
         project.mkdir()
         (project / "package.json").write_text('{"type": "module"}')
         run(["npm", "install", "--prefer-offline", "--no-audit", "--no-fund", "--ignore-scripts", archive], project)
-        shutil.copy(project / "node_modules/roadstead-client/dist/examples/place.js", project)
+        for example in ("place.js", "start.js"):
+            shutil.copy(project / "node_modules/roadstead-client/dist/examples" / example, project)
         check_example(replica, ["node", "place.js"], project, "from-typescript")
 
     return [the_go_client_places_and_watches_a_tenant, the_typescript_client_places_and_watches_a_tenant]

@@ -1,7 +1,9 @@
-"""Starts a placement service, installs the client packages outside of the checkout, and runs the tests in claims.py and other_languages.py.
+"""Installs the client packages outside of the checkout, and runs the tests of this folder.
 
-Needs the folder with the packages as its argument, grpcio (requirements.txt), Go, npm, and the path of the binary in ROADSTEAD_BIN.
-`cargo xtask test clients` provides all of these.
+claims.py and other_languages.py use one replica without agents. retries.py and backends.py use a fleet of `roadstead dev`.
+
+Needs the folder with the packages as its argument, the packages of requirements.txt, Go, npm, curl, jq, restic, and the path of the binary
+in ROADSTEAD_BIN. `cargo xtask test clients` provides all of these.
 """
 
 import json
@@ -15,6 +17,7 @@ import time
 from pathlib import Path
 
 import grpc
+from fleet import Fleet
 
 READY_WITHIN_S = 180
 
@@ -94,32 +97,48 @@ def wait_until_ready(replica: Replica) -> None:
             time.sleep(0.05)
 
 
+def run_claims(claims: list, service: Replica | Fleet) -> int:
+    """Returns the number of claims that have failed."""
+    failed = 0
+    for claim in claims:
+        try:
+            claim(service)
+            print(f"test {claim.__name__} ... ok", flush=True)
+        except Exception as error:  # noqa: BLE001 (later claims run even if this one fails)
+            failed += 1
+            print(f"test {claim.__name__} ... FAILED\n{type(error).__name__}: {error}", flush=True)
+    if failed:
+        print(f"--- the service's log:\n{service.log_path.read_text()[-8000:]}")
+    return failed
+
+
 def main() -> int:
     with tempfile.TemporaryDirectory(prefix="roadstead-clients-") as name:
         folder = Path(name)
         packages = Path(sys.argv[1]).resolve()
         install_wheel(packages, folder / "python")
         sys.path.insert(0, str(folder / "python"))
+        import backends
         import claims
         import other_languages
+        import retries
 
-        all_claims = claims.CLAIMS + other_languages.claims(packages, folder)
+        of_replica = claims.CLAIMS + other_languages.claims(packages, folder)
         replica = Replica(folder)
-        failed = 0
         try:
             wait_until_ready(replica)
-            for claim in all_claims:
-                try:
-                    claim(replica)
-                    print(f"test {claim.__name__} ... ok")
-                except Exception as error:  # noqa: BLE001 (later claims run even if this one fails)
-                    failed += 1
-                    print(f"test {claim.__name__} ... FAILED\n{type(error).__name__}: {error}")
-            if failed:
-                print(f"--- the replica's log:\n{replica.log_path.read_text()[-8000:]}")
+            failed = run_claims(of_replica, replica)
         finally:
             replica.stop()
-        passed = len(all_claims) - failed
+
+        of_fleet = retries.claims(folder) + backends.claims(folder)
+        fleet = Fleet(folder)
+        try:
+            fleet.wait_until_ready()
+            failed += run_claims(of_fleet, fleet)
+        finally:
+            fleet.stop()
+        passed = len(of_replica) + len(of_fleet) - failed
         print(f"test result: {'FAILED' if failed else 'ok'}. {passed} passed; {failed} failed")
         return 1 if failed else 0
 

@@ -104,7 +104,7 @@ const CHECKS: [Check; 27] = [
     Check { name: "go", what: "lints and formatting of Go files", slow: false, lane: Lane::Processes, body: |step, _| clients::check_go(step) },
     Check { name: "ui-lint", what: "lints, formatting and types of the page of `roadstead ui`", slow: false, lane: Lane::Processes, body: |step, _| ui::lint(step) },
     Check { name: "ui", what: "the page of `roadstead ui` in a browser", slow: true, lane: Lane::Processes, body: |step, built| ui::test(step, || built.suites(step).map(|_| binary())) },
-    Check { name: "clients", what: "the client packages for Python, Go and TypeScript", slow: true, lane: Lane::Processes, body: |step, built| built.suites(step).and_then(|_| clients::test(step, &binary())) },
+    Check { name: "clients", what: "the client packages for Python, Go and TypeScript; examples/backend and random requests against the portal", slow: true, lane: Lane::Processes, body: |step, built| built.suites(step).and_then(|_| clients::test(step, &binary())) },
     Check { name: "integration", what: "tests of whole crates and with real processes", slow: true, lane: Lane::Processes, body: integration },
 ];
 
@@ -237,8 +237,7 @@ fn unit(step: &Step, built: &Built) -> Result<Outcome> {
     let unit = all.iter().filter(|binary| binary.kind == Kind::Unit).cloned().collect();
     // A test that lacks one of these programs reports itself as not run.
     let _missing = (tools::file_systems(step)?, tools::skopeo(step)?, tools::nginx(step)?, tools::restic(step)?);
-    let path =
-        std::env::join_paths(std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default()).chain([tools::folder().join("bin")]))?;
+    let path = tools::path()?;
     rust_tests::run(step, unit, 1, |test| _ = test.env("PATH", &path))
 }
 
@@ -359,8 +358,8 @@ fn binary() -> PathBuf {
 fn ruff(step: &Step, _: &Built) -> Result<Outcome> {
     match tools::python(step)? {
         Ok(python) => step.all(&mut [
-            with(python.clone(), &["-m", "ruff", "check", "tests", "deploy"]),
-            with(python, &["-m", "ruff", "format", "--check", "tests", "deploy"]),
+            with(python.clone(), &["-m", "ruff", "check", "tests", "deploy", "examples"]),
+            with(python, &["-m", "ruff", "format", "--check", "tests", "deploy", "examples"]),
         ]),
         Err(why) => Ok(Outcome::Missing(why)),
     }

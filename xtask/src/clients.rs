@@ -30,13 +30,17 @@ pub(crate) fn write_packages() -> Result<bool> {
     Ok(summary.print())
 }
 
-/// The step `clients`: builds the packages, and runs their tests against a replica of `binary`.
+/// The step `clients`: builds the packages, and runs their tests and those of examples/backend against replicas of `binary`.
 pub(crate) fn test(step: &Step, binary: &Path) -> Result<Outcome> {
     let (packages, python) = match (build(step)?, tools::python(step)?) {
         (Ok(packages), Ok(python)) => (packages, python),
         (Err(why), _) | (_, Err(why)) => return Ok(Outcome::Missing(why)),
     };
+    if let Err(why) = tools::curl_and_jq(step)?.and(tools::restic(step)?) {
+        return Ok(Outcome::Missing(why));
+    }
     let mut run = command(python);
+    run.env("PATH", tools::path()?);
     rust_tests::run_command(step, "clients", run.arg("tests/python/run.py").arg(packages).env("ROADSTEAD_BIN", binary))
 }
 

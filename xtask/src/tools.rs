@@ -15,6 +15,7 @@ mod generators;
 mod wordpress;
 mod npm;
 
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -98,6 +99,11 @@ pub(crate) fn folder() -> PathBuf {
     std::env::var_os("ROADSTEAD_TOOLS").map_or_else(|| root().join(".tools"), PathBuf::from)
 }
 
+/// The present `PATH`, followed by the folder of the installed programs.
+pub(crate) fn path() -> Result<OsString> {
+    Ok(std::env::join_paths(std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default()).chain([folder().join("bin")]))?)
+}
+
 /// The output of a command, if the command succeeds.
 fn output_of(command: &mut Command) -> Option<String> {
     Some(output(command).ok()?.trim().to_owned())
@@ -153,6 +159,12 @@ pub(crate) fn skopeo(step: &Step) -> Result<Tool> {
 /// rsync, with which tests and benchmarks compare the mover.
 pub(crate) fn rsync(step: &Step) -> Result<Tool> {
     Ok(debian(step, || answers("rsync", "--version"), "rsync")?.map(|()| PathBuf::from("rsync")))
+}
+
+/// curl and jq, with which an example calls the portal. Returns the path of curl.
+pub(crate) fn curl_and_jq(step: &Step) -> Result<Tool> {
+    let jq = debian(step, || answers("jq", "--version"), "jq")?;
+    Ok(jq.and(debian(step, || answers("curl", "--version"), "curl")?).map(|()| PathBuf::from("curl")))
 }
 
 /// nginx, with which a test and a benchmark compare the gate.
@@ -375,7 +387,7 @@ fn stamp(package: &str, version: &str) -> Option<String> {
     Some(format!(" -X {package}.gitVersion={version} -X {package}.gitMajor={major} -X {package}.gitMinor={minor}"))
 }
 
-/// A separate Python environment with grpcio, its code generator, ruff and, if possible, cargo-deny.
+/// A separate Python environment with grpcio, its code generator, the tools for OpenAPI, ruff and, if possible, cargo-deny.
 pub(crate) fn python(step: &Step) -> Result<Tool> {
     static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
     let _guard = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
@@ -432,6 +444,7 @@ pub(crate) fn set_up_all() -> Result<bool> {
         ("snapshots", snapshots),
         ("s3-server", s3_server),
         ("nginx", nginx),
+        ("curl-and-jq", curl_and_jq),
         ("wordpress", wordpress),
         ("go-generators", go_generators),
         ("typescript", typescript),
