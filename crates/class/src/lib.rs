@@ -9,7 +9,7 @@
 //! 2. a tenant's values: `schema`, `secret_text`, `budget` (limits on the work and memory of rendering), `expression`;
 //! 3. the result of rendering, in `given_secret`, `sleep`, `rendered` and `cede`, and the cluster's settings in `site`;
 //! 4. reading a class: `manifests` (its objects), `template` (its settings) with `entries`, `volumes`, `operator_volumes`, `secrets`,
-//!    `expose`, `open_ports` and `published`, and `class`;
+//!    `expose`, `open_ports`, `outputs` and `published`, and `class`;
 //! 5. `render`, with `pod_requests` (the sum of what pods request), `references`, `services`, `route_rules` and `route_kinds`;
 //! 6. refusing a class before it is stored: the rules from `pod_security` to `interpreted_values`, `samples` (the values that are tried),
 //!    `valid_names`, `ungated`, `change` with `untried`, `secret_reads`, `drops` and `mounts` (from an earlier version), `spares`, and `check`;
@@ -45,6 +45,7 @@ mod operator_volumes;
 mod secrets;
 mod expose;
 mod open_ports;
+mod outputs;
 mod template;
 mod published;
 mod class;
@@ -97,7 +98,6 @@ pub use names::{
 pub use nearest::closest_name;
 pub use outside::{HARMLESS_DELETION, SCALER_PAUSE, is_declared_harmless, is_known_scaler, may_reach_outside};
 pub use pod_requests::{pod_size, total_requests};
-pub use published::{Output, Published, PublishedPort};
 pub use quantity::{QuantityError, WrittenQuantity, suffix_factor};
 pub use references::{PROVIDED, reads, reads_at_start, reads_if_present, required_secrets};
 pub use render::certificates::{ISSUED_LABEL, SOLVER_LABEL, certificate_name};
@@ -109,8 +109,8 @@ pub use render::shared_gate::{GATE_NAMESPACE, SHARED_GATE, SHARED_GATE_FOLDER, S
 pub use render::unconfined::DEFERRED;
 pub use render::{LOAD_BALANCERS, RenderError, render, try_render};
 pub use rendered::{
-    Carries, CededField, Exec, GatePlan, GatedPort, GatedService, Hook, LocalProcess, Manifest, ObjectId, ReadyCondition, Rendered,
-    SecretPlan, SecretSource, SharedPort, StopPatch, StopStep, When,
+    Carries, CededField, Exec, GatePlan, GatedPort, GatedService, Hook, LocalProcess, Manifest, ObjectId, Output, Published, PublishedPort,
+    ReadyCondition, Rendered, SecretPlan, SecretSource, SharedPort, StopPatch, StopStep, When,
 };
 pub use schema::{MAX_VALUES, MAX_VALUES_TEXT, Schema};
 pub use secret_text::{GeneratedValue, SecretText};

@@ -6,12 +6,12 @@ use std::fmt;
 
 use roadstead_core::model::{Millis, Name};
 use roadstead_core::reconcile::{DEFAULT_READY_WITHIN, Part};
+use serde::Deserialize;
 use serde_json::Value;
 
 use crate::digest::hex;
 use crate::given_secret::{GivenContent, GivenSecret};
 use crate::kinds::scales;
-use crate::published::Published;
 use crate::secret_text::{GeneratedValue, SecretText};
 use crate::sleep::SleepSettings;
 
@@ -269,6 +269,45 @@ pub struct GatedPort {
     pub port: u16,
     /// The blocks of addresses that may connect.
     pub clients: Vec<String>,
+}
+
+/// A generated value that the tenant's owner may read.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Output {
+    pub secret: String,
+    pub key: String,
+}
+
+/// An entry of `network.open`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PublishedPort {
+    /// `None` for a port of pods.
+    pub service: Option<String>,
+    pub port: u16,
+    /// `TCP` or `UDP`.
+    pub protocol: &'static str,
+}
+
+/// Which of a class's hostnames get HTTPS.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Https {
+    Always,
+    WithIssuer,
+    Never,
+}
+
+/// The settings of a class that decide what callers learn about its tenants.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Published {
+    pub outputs: BTreeMap<String, Output>,
+    /// Whether clients may read logs.
+    pub client_logs: bool,
+    pub ports: Vec<PublishedPort>,
+    /// Whether a local process answers requests.
+    pub listens: bool,
+    /// `None` if the class exposes no Service.
+    pub(crate) https: Option<Https>,
 }
 
 /// All objects that one tenant should have.

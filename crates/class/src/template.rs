@@ -17,7 +17,8 @@ use crate::kinds::scales;
 use crate::manifests::File;
 use crate::open_ports::{self, OpenPort, Protocol};
 use crate::operator_volumes::{self, OperatorVolume};
-use crate::published::{self, Output};
+use crate::outputs;
+use crate::rendered::Output;
 use crate::rendered::{CededField, Exec, ReadyCondition, StopPatch, StopStep};
 use crate::secrets::{self, Secrets};
 use crate::sleep::{self, SleepSettings};
@@ -189,7 +190,7 @@ impl Template {
                 "volumes" => template.volumes = volumes::parse(&field, value, findings),
                 "operatorVolumes" => template.operator_volumes = each(&field, value, findings, operator_volumes::parse),
                 "secrets" => template.secrets = secrets::parse(&field, value, findings),
-                "outputs" => template.outputs = published::parse(&field, value, findings),
+                "outputs" => template.outputs = outputs::parse(&field, value, findings),
                 "clientLogs" => template.client_logs = read(&field, value, findings).unwrap_or_default(),
                 "network" => template.network(&field, value, findings),
                 "podSecurity" => template.pod_security = read(&field, value, findings).unwrap_or_default(),
@@ -205,7 +206,7 @@ impl Template {
                 _ => findings.add(field, "is an unknown field"),
             }
         }
-        published::check(&template.outputs, &template.secrets, findings);
+        outputs::check(&template.outputs, &template.secrets, findings);
         template
     }
 

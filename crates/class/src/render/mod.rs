@@ -50,8 +50,7 @@ use crate::names::{
     ADOPTED_LABEL, EPOCH_LABEL, NAME_LABEL, OWNER_LABEL, SHARD_LABEL, TENANT_LABEL, VOLUME_LABEL, is_label_value, is_object_name,
     namespace_for,
 };
-use crate::published::Published;
-use crate::rendered::{LocalProcess, Manifest, ObjectId, Rendered, SecretSource};
+use crate::rendered::{LocalProcess, Manifest, ObjectId, Published, Rendered, SecretSource};
 use crate::site::Site;
 use crate::sleep::SleepSettings;
 use crate::template::Local;
