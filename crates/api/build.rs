@@ -2,8 +2,23 @@
 
 use std::path::{Path, PathBuf};
 
-const PUBLIC: [&str; 12] =
-    ["types", "placement", "secret", "backup", "fleet", "migration", "plan", "agent", "join", "admin", "rollout", "spill"];
+const PUBLIC: [&str; 15] = [
+    "types",
+    "placement",
+    "secret",
+    "backup",
+    "fleet",
+    "migration",
+    "plan",
+    "instance",
+    "agent",
+    "join",
+    "admin",
+    "rollout",
+    "spill",
+    "usage",
+    "token",
+];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../proto");

@@ -149,6 +149,13 @@ groups:
         annotations:
           summary: Requests are queuing up.
           description: At 20,000 waiting requests, a replica refuses new requests and asks the clients to retry later.
+      - alert: RoadsteadAuditLinesLost
+        expr: increase(roadstead_audit_lines_dropped_total[15m]) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: The audit log of {{ $labels.instance }} loses lines.
+          description: Its disk is full or slow, or its file cannot be opened. The replica's log names the cause.
       - alert: RoadsteadHandshakesRefused
         expr: sum by (instance, listener) (increase(roadstead_connections_refused_total[15m])) > 100
         for: 15m

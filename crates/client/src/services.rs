@@ -3,6 +3,7 @@
 use roadstead_api::v1::admin_service_client::AdminServiceClient;
 use roadstead_api::v1::backup_service_client::BackupServiceClient;
 use roadstead_api::v1::fleet_service_client::FleetServiceClient;
+use roadstead_api::v1::instance_service_client::InstanceServiceClient;
 use roadstead_api::v1::join_service_client::JoinServiceClient;
 use roadstead_api::v1::migration_service_client::MigrationServiceClient;
 use roadstead_api::v1::placement_service_client::PlacementServiceClient;
@@ -10,6 +11,8 @@ use roadstead_api::v1::plan_service_client::PlanServiceClient;
 use roadstead_api::v1::rollout_service_client::RolloutServiceClient;
 use roadstead_api::v1::secret_service_client::SecretServiceClient;
 use roadstead_api::v1::spill_service_client::SpillServiceClient;
+use roadstead_api::v1::token_service_client::TokenServiceClient;
+use roadstead_api::v1::usage_service_client::UsageServiceClient;
 use tonic::transport::Channel;
 
 /// Size limit of answers. The largest answers are a page of tenants and an explanation for 1,000 clusters.
@@ -19,6 +22,12 @@ const MAX_MESSAGE_BYTES: usize = 64 << 20;
 #[derive(Clone)]
 pub struct Services {
     pub(crate) channel: Channel,
+}
+
+impl From<Channel> for Services {
+    fn from(channel: Channel) -> Self {
+        Self { channel }
+    }
 }
 
 impl Services {
@@ -65,6 +74,21 @@ impl Services {
     #[must_use]
     pub fn plan(&self) -> PlanServiceClient<Channel> {
         PlanServiceClient::new(self.channel.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
+    }
+    /// Service for the addresses, outputs and logs of tenants.
+    #[must_use]
+    pub fn instance(&self) -> InstanceServiceClient<Channel> {
+        InstanceServiceClient::new(self.channel.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
+    }
+    /// Service for the usage of tenants.
+    #[must_use]
+    pub fn usage(&self) -> UsageServiceClient<Channel> {
+        UsageServiceClient::new(self.channel.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
+    }
+    /// Service for the tokens of the portal.
+    #[must_use]
+    pub fn token(&self) -> TokenServiceClient<Channel> {
+        TokenServiceClient::new(self.channel.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
     }
     /// Service for agents' tokens.
     #[must_use]

@@ -45,7 +45,7 @@ pub struct ServerConfig {
     pub tuning: Tuning,
 }
 
-/// Settings whose defaults suit production. Tests change them, and `--snapshot-every` sets one.
+/// Settings whose defaults suit production. Tests change them, and flags set some.
 #[derive(Clone, Debug)]
 pub struct Tuning {
     /// The highest feature level to support.
@@ -58,6 +58,8 @@ pub struct Tuning {
     pub reload_every: Duration,
     /// The most unanswered requests; further requests are refused.
     pub max_waiting: usize,
+    /// The file of the audit log, or `-` for the standard output. `None` means `audit.log` in the data folder.
+    pub audit_log: Option<PathBuf>,
 }
 
 impl Default for Tuning {
@@ -69,6 +71,7 @@ impl Default for Tuning {
             snapshot_every_bytes: 256 << 20,
             reload_every: Duration::from_secs(5),
             max_waiting: crate::handle::MAX_WAITING,
+            audit_log: None,
         }
     }
 }

@@ -6,7 +6,7 @@
 //! - connections: [`identity`] (the caller of a request), [`tls`], [`issuer`] (agents' certificates), [`listener`],
 //! - observability: [`metrics`], `capacity_metrics` and `sleep_metrics`, `probes`, [`expiry`] (of certificates),
 //! - storage: [`log`] (entries and hard state), [`snapshots`], [`backup`],
-//! - the API: [`auth`], [`filter`] and [`pages`] (of listings), [`watch`] (the stream of changes), [`services`].
+//! - the API: [`auth`], [`audit`], [`filter`] and [`pages`] (of listings), [`watch`] (the stream of changes), [`services`].
 
 pub mod server;
 pub mod config;
@@ -32,6 +32,7 @@ pub mod snapshots;
 pub mod backup;
 
 pub mod auth;
+pub mod audit;
 pub mod filter;
 pub mod pages;
 pub mod watch;

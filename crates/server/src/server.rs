@@ -1,6 +1,7 @@
 //! Starts and stops a replica: its data folder, threads and listeners.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
@@ -18,6 +19,7 @@ use tonic::transport::Server as TonicServer;
 use tracing::{info, warn};
 
 use crate::agent_questions::AgentQuestions;
+use crate::audit::AuditLog;
 use crate::config::{ELECTION_TICKS, HEARTBEAT_TICKS, Listen, ServerConfig, TICK_MS, Tuning};
 use crate::driver::message::ToDriver;
 use crate::driver::{self, DiskParts, Parts, ReplicaExit};
@@ -51,6 +53,8 @@ const PING_INTERVAL: Duration = Duration::from_secs(20);
 const MAX_STREAMS: u32 = 1024;
 /// The HTTP/2 flow-control window in bytes, of a stream and of a connection.
 const WINDOW_BYTES: u32 = 1 << 20;
+/// The name of the audit log in the data folder.
+const AUDIT_LOG: &str = "audit.log";
 
 /// Why a replica did not start.
 #[derive(Debug, thiserror::Error)]
@@ -118,6 +122,7 @@ struct Tasks {
     accepting: [JoinHandle<()>; 2],
     others: Vec<JoinHandle<()>>,
     driver: std::thread::JoinHandle<()>,
+    audit: (AuditLog, std::thread::JoinHandle<()>),
 }
 
 impl Server {
@@ -131,10 +136,11 @@ impl Server {
         let tls = Tls::load(tls)?;
         tls.current().check_replica()?;
         let issuer = issuer.map(|files| Issuer::load(files, tls.clone())).transpose()?;
+        let audit_log = tuning.audit_log.clone().unwrap_or_else(|| data.join(AUDIT_LOG));
         let opened = tokio::task::spawn_blocking(move || lifecycle::open(&data)).await;
         let opened = opened.map_err(|error| StartError::Inconsistent { what: error.to_string() })??;
         let sockets = Sockets { client: bind(client)?, peer: bind(peer)?, probes: probes.map(bind).transpose()? };
-        start_opened(opened, tls, issuer, sockets, &tuning)
+        start_opened(opened, tls, issuer, sockets, audit_log, &tuning)
     }
 }
 
@@ -144,7 +150,11 @@ struct Sockets {
     probes: Option<TcpListener>,
 }
 
-fn bind(listen: Listen) -> Result<TcpListener, StartError> {
+/// Opens a listener on the caller's runtime.
+///
+/// # Errors
+/// [`StartError::Listen`].
+pub fn bind(listen: Listen) -> Result<TcpListener, StartError> {
     let bound = match listen {
         Listen::Address(address) => {
             // `[::]` takes both families of addresses, and must also work in a kernel without IPv6.
@@ -166,13 +176,21 @@ fn local_address(socket: &TcpListener) -> Result<SocketAddr, StartError> {
     socket.local_addr().map_err(|source| StartError::Listen { address: "a socket".to_owned(), source })
 }
 
-fn start_opened(opened: Opened, tls: Tls, issuer: Option<Issuer>, sockets: Sockets, tuning: &Tuning) -> Result<RunningServer, StartError> {
+fn start_opened(
+    opened: Opened,
+    tls: Tls,
+    issuer: Option<Issuer>,
+    sockets: Sockets,
+    audit_log: PathBuf,
+    tuning: &Tuning,
+) -> Result<RunningServer, StartError> {
     let Opened { identity, group, id, restored, log, snapshots, scratch } = opened;
     let (client_address, peer_address) = (local_address(&sockets.client)?, local_address(&sockets.peer)?);
     let probes_address = sockets.probes.as_ref().map(local_address).transpose()?;
     let replica = Replica::new(replica_config(tuning), restored).map_err(|what| StartError::Inconsistent { what })?;
 
     let metrics = Arc::new(Metrics::default());
+    let audit = AuditLog::start(audit_log, metrics.audit_lines_dropped.clone()).map_err(|source| StartError::Thread { source })?;
     let (stopping, close_client, stop) = (CancellationToken::new(), CancellationToken::new(), CancellationToken::new());
     let (sender, inbox) = std::sync::mpsc::channel();
     let waiting = Arc::new(AtomicUsize::new(0));
@@ -222,7 +240,7 @@ fn start_opened(opened: Opened, tls: Tls, issuer: Option<Issuer>, sockets: Socke
     let certificates = Certificates { tls: tls.clone(), issuer };
     others.push(tokio::spawn(certificates.clone().remind()));
     others.push(tokio::spawn(forecaster::run(handle.clone(), forecaster::CHECK_INTERVAL, roadstead_forecast::next)));
-    let Services { routes, history, tasks } = services::router(&handle, &certificates);
+    let Services { routes, history, tasks } = services::router(&handle, &certificates, audit.0.clone());
     others.extend(tasks);
     let (client, accepting_clients) =
         spawn_grpc("client", client_certificate, sockets.client, &tls, routes, &close_client, Arc::clone(&metrics.listeners.client));
@@ -236,7 +254,7 @@ fn start_opened(opened: Opened, tls: Tls, issuer: Option<Issuer>, sockets: Socke
     }
     info!(member = %id, group = %group_id::format(group), %client_address, %peer_address, "replica started");
     let accepting = [accepting_clients, accepting_peers];
-    let tasks = Tasks { stopping, close_client, stop, client, accepting, others, driver };
+    let tasks = Tasks { stopping, close_client, stop, client, accepting, others, driver, audit };
     Ok(RunningServer { client_address, peer_address, probes_address, identity, handle, tls, exit, tasks })
 }
 
@@ -350,6 +368,7 @@ impl RunningServer {
             task.abort();
         }
         wait_for_sockets(tasks.accepting).await;
+        finish_audit(tasks.audit).await;
         if !matches!(joined, Ok(Ok(()))) {
             return ReplicaExit::Failed("the driver thread has panicked".to_owned());
         }
@@ -370,6 +389,18 @@ impl RunningServer {
         let _ = handle.inner.driver.send(ToDriver::Stop);
         let _ = tokio::task::spawn_blocking(move || tasks.driver.join()).await;
         wait_for_sockets(tasks.accepting).await;
+        finish_audit(tasks.audit).await;
+    }
+}
+
+/// Waits until the last lines of the audit log are written.
+async fn finish_audit((log, thread): (AuditLog, std::thread::JoinHandle<()>)) {
+    let finished = tokio::task::spawn_blocking(move || {
+        log.close();
+        thread.join()
+    });
+    if tokio::time::timeout(DRAIN_TIMEOUT, finished).await.is_err() {
+        warn!(timeout_s = DRAIN_TIMEOUT.as_secs(), "the last lines of the audit log were not written in time");
     }
 }
 

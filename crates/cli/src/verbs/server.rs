@@ -174,6 +174,9 @@ pub struct Run {
     /// Log entries between two snapshots.
     #[arg(long, default_value_t = Tuning::default().snapshot_every_entries)]
     snapshot_every: u64,
+    /// File of the audit log, or - for the standard output. Default: audit.log in the data folder.
+    #[arg(long, value_name = "FILE")]
+    audit_log: Option<PathBuf>,
     /// Stop when stdin is closed, so that the replica does not outlive its parent process.
     #[arg(long, hide = true)]
     with_parent: bool,
@@ -393,7 +396,7 @@ impl Run {
             peer: Listen::Address(self.listen_peer),
             probes,
             issuer: self.issuer.files(),
-            tuning: Tuning { snapshot_every_entries: self.snapshot_every.max(1), ..Tuning::default() },
+            tuning: Tuning { snapshot_every_entries: self.snapshot_every.max(1), audit_log: self.audit_log, ..Tuning::default() },
         };
         let running = Server::start(config).await.map_err(|error| start_failure(&error))?;
         let mut terminate = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())?;
