@@ -19,6 +19,8 @@ use Role::{Admin, Agent, Client, Operator, Replica, Viewer};
 const ALL_CALLERS: &[Role] = &[Replica, Admin, Operator, Viewer, Client, Agent];
 /// Roles that read the whole fleet.
 const READERS: &[Role] = &[Admin, Operator, Viewer];
+/// Roles that read tenants.
+const TENANT_READERS: &[Role] = &[Admin, Operator, Viewer, Client];
 /// Roles that operate the fleet.
 const OPERATORS: &[Role] = &[Admin, Operator];
 /// Roles that place tenants.
@@ -36,25 +38,26 @@ pub const TABLE: &[(&str, &[Role])] = &[
     ("roadstead.v1.PlacementService/ListTenants", &[Admin, Operator, Viewer, Client, Agent]),
     ("roadstead.v1.PlacementService/UpdateTenant", PLACERS),
     ("roadstead.v1.PlacementService/ReleaseTenant", PLACERS),
-    ("roadstead.v1.PlacementService/UndeleteTenant", OPERATORS),
+    ("roadstead.v1.PlacementService/UndeleteTenant", PLACERS),
     ("roadstead.v1.PlacementService/AdoptTenant", OPERATORS),
     ("roadstead.v1.PlacementService/ControlAdoption", OPERATORS),
     ("roadstead.v1.PlacementService/ControlSleep", PLACERS),
-    ("roadstead.v1.PlacementService/ExplainTenant", &[Admin, Operator, Viewer, Client]),
+    ("roadstead.v1.PlacementService/ExplainTenant", TENANT_READERS),
     ("roadstead.v1.PlacementService/SimulatePlacement", READERS),
-    ("roadstead.v1.PlacementService/ListTenantEvents", READERS),
+    ("roadstead.v1.PlacementService/ListTenantEvents", TENANT_READERS),
     ("roadstead.v1.PlacementService/Watch", &[Admin, Operator, Viewer, Client, Agent]),
     ("roadstead.v1.PlacementService/DiffTenant", OPERATORS),
-    ("roadstead.v1.PlacementService/WatchRoutes", READERS),
+    ("roadstead.v1.PlacementService/WatchRoutes", TENANT_READERS),
+    ("roadstead.v1.PlacementService/WaitTenants", TENANT_READERS),
     ("roadstead.v1.SecretService/PutSecret", PLACERS),
-    ("roadstead.v1.SecretService/ListSecrets", &[Admin, Operator, Viewer, Client]),
+    ("roadstead.v1.SecretService/ListSecrets", TENANT_READERS),
     ("roadstead.v1.SecretService/DeleteSecret", PLACERS),
     ("roadstead.v1.BackupService/PutBackupStore", OPERATORS),
     ("roadstead.v1.BackupService/ListBackupStores", READERS),
     ("roadstead.v1.BackupService/DeleteBackupStore", OPERATORS),
-    ("roadstead.v1.BackupService/CreateBackup", OPERATORS),
-    ("roadstead.v1.BackupService/ListBackups", READERS),
-    ("roadstead.v1.BackupService/RestoreTenant", OPERATORS),
+    ("roadstead.v1.BackupService/CreateBackup", PLACERS),
+    ("roadstead.v1.BackupService/ListBackups", TENANT_READERS),
+    ("roadstead.v1.BackupService/RestoreTenant", PLACERS),
     ("roadstead.v1.BackupService/AbortRestore", OPERATORS),
     ("roadstead.v1.BackupService/UnlockBackups", OPERATORS),
     ("roadstead.v1.BackupService/VerifyBackup", OPERATORS),
@@ -74,7 +77,7 @@ pub const TABLE: &[(&str, &[Role])] = &[
     ("roadstead.v1.FleetService/DeletePool", OPERATORS),
     ("roadstead.v1.FleetService/PutClass", OPERATORS),
     ("roadstead.v1.FleetService/GetClass", READERS),
-    ("roadstead.v1.FleetService/ListClasses", READERS),
+    ("roadstead.v1.FleetService/ListClasses", TENANT_READERS),
     ("roadstead.v1.FleetService/DeleteClass", OPERATORS),
     ("roadstead.v1.FleetService/PutPolicy", OPERATORS),
     ("roadstead.v1.FleetService/GetPolicy", READERS),
@@ -94,6 +97,9 @@ pub const TABLE: &[(&str, &[Role])] = &[
     ("roadstead.v1.PlanService/ListPlans", READERS),
     ("roadstead.v1.PlanService/ControlPlan", OPERATORS),
     ("roadstead.v1.PlanService/GetHeadroom", READERS),
+    ("roadstead.v1.InstanceService/GetAddresses", TENANT_READERS),
+    ("roadstead.v1.InstanceService/GetOutputs", PLACERS),
+    ("roadstead.v1.InstanceService/GetLogs", PLACERS),
     ("roadstead.v1.AgentService/WatchIntent", &[Agent]),
     ("roadstead.v1.AgentService/Observe", &[Agent]),
     ("roadstead.v1.AgentService/AnswerDiff", &[Agent]),
@@ -120,6 +126,10 @@ pub const TABLE: &[(&str, &[Role])] = &[
     ("roadstead.v1.SpillService/GetForecast", READERS),
     ("roadstead.v1.SpillService/GetFillHistory", READERS),
     ("roadstead.v1.SpillService/GetSpend", READERS),
+    ("roadstead.v1.UsageService/GetUsage", TENANT_READERS),
+    ("roadstead.v1.TokenService/CreateToken", PLACERS),
+    ("roadstead.v1.TokenService/ListTokens", TENANT_READERS),
+    ("roadstead.v1.TokenService/RevokeToken", PLACERS),
     ("grpc.health.v1.Health/Check", ALL_CALLERS),
     ("grpc.health.v1.Health/List", ALL_CALLERS),
     ("grpc.health.v1.Health/Watch", ALL_CALLERS),
@@ -175,6 +185,12 @@ impl Access {
     #[must_use]
     pub fn caller(&self) -> &Caller {
         &self.caller
+    }
+
+    /// Whether the caller acts for customers, and so may not see or override what operators decide.
+    #[must_use]
+    pub fn is_client(&self) -> bool {
+        self.caller.role == Client
     }
 
     /// The only cluster that the caller has access to; `None` means all clusters.

@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use roadstead_api::v1;
 use roadstead_api::v1::backup_service_server::BackupService;
-use roadstead_core::model::backup::BackupCommand;
-use roadstead_core::model::{Ask, Retry};
+use roadstead_core::model::backup::{BackupCommand, Point};
+use roadstead_core::model::{Ask, Name, Retry, Tenant};
 use roadstead_core::rules::backup::{Counted, gaps, oldest};
+use roadstead_core::state::State;
 use roadstead_wire::backup::{check_date, password, point, put_store, wall_time, wire_store};
 use roadstead_wire::check::{At, Check};
 use roadstead_wire::clone::new_tenant;
@@ -21,9 +22,12 @@ use super::class_checks::{check_values, lost_protection, why_values_differ};
 use super::context::Context;
 use super::dry_run::commit_or_try;
 use super::new_tenants;
+use super::owners::check_own;
+use super::restore_choice::{Now, check_for_client, newest, no_backup};
 use crate::auth::Access;
 
 const TENANT: At<'_> = At::Top("tenant");
+const BACKUP: At<'_> = At::Top("backup");
 
 /// `BackupService` on one replica.
 #[derive(Debug)]
@@ -34,6 +38,61 @@ pub struct Backups {
 impl Backups {
     async fn change(&self, access: &Access, (retry, ask): (Retry, Ask), dry_run: bool) -> Result<Option<v1::Revision>, ApiError> {
         Ok(Some(wire_revision(commit_or_try(&self.context, access, retry, ask, dry_run).await?)))
+    }
+
+    /// Asks the tenant's agent for the backups in its repository.
+    async fn list(&self, state: &State, tenant: &Tenant) -> Result<v1::ListBackupsResponse, ApiError> {
+        let name = &tenant.spec.name;
+        if state.recovery_point(tenant.id).is_none() {
+            return Ok(v1::ListBackupsResponse::default());
+        }
+        let failed = |reason, why: &str| {
+            ApiError::new(Code::FailedPrecondition, reason, format!("the backups of tenant {name} cannot be listed: {why}"))
+        };
+        let cluster = tenant.phase.binding().ok_or_else(|| failed("NOT_PLACED", "it is in no cluster"))?.cluster;
+        let intent =
+            v1::TenantIntent { uid: tenant.id.to_string(), backup: wire_backup_intent(state, tenant.id, cluster), ..Default::default() };
+        let question = v1::DiffQuestion { id: Uuid::new_v4().to_string(), tenant: Some(intent), list_backups: true, ..Default::default() };
+        let answer = self.context.handle.ask_agent(cluster, question).await.map_err(|why| failed("AGENT_SILENT", &why.to_string()))?;
+        let mut listed = answer.backups.ok_or_else(|| failed("AGENT_REFUSES", &answer.error))?;
+        listed.backups.iter_mut().for_each(|backup| check_date(state, tenant.id, backup));
+        Ok(listed)
+    }
+
+    /// The backup that a restore takes. A retry passes no check again, because its first attempt may have changed what is checked.
+    async fn choose(
+        &self,
+        call: &ChangeCall<v1::RestoreTenantRequest>,
+        retry: &Retry,
+        name: &Name,
+        named: Option<Point>,
+    ) -> Result<Point, ApiError> {
+        let (access, state) = (&call.access, self.context.state(true).await?);
+        if let Some(named) = named.clone().filter(|_| !access.is_client()) {
+            return Ok(named);
+        }
+        if access.is_client() && call.message.i_know {
+            return Err(
+                access.denied("ROLE_NOT_ALLOWED", "only operators may overwrite data that cannot be saved: leave out `i_know`".to_owned())
+            );
+        }
+        let tenant = access.find_tenant(&state, name)?;
+        if !call.message.dry_run && state.answered(&access.caller().principal, retry).is_some() {
+            return named.or_else(|| newest(&state, &tenant, &[])).ok_or_else(|| no_backup(&tenant));
+        }
+        let listed = match self.list(&state, &tenant).await {
+            Err(_) if !access.is_client() => Vec::new(),
+            listed => listed?.backups.iter().filter_map(|it| point(&mut Check::default(), BACKUP, it)).collect(),
+        };
+        // The listing may have taken seconds.
+        let state = self.context.state(true).await?;
+        let tenant = Some(access.find_tenant(&state, name)?).filter(|it| it.id == tenant.id).ok_or_else(|| no_backup(&tenant))?;
+        let chosen = named.or_else(|| newest(&state, &tenant, &listed)).ok_or_else(|| no_backup(&tenant))?;
+        if !access.is_client() {
+            return Ok(chosen);
+        }
+        let now = Now { replicated: self.context.now(&state, v1::Consistency::Linearizable.into()).await?, wall: wall_time() };
+        check_for_client(&state, access, &tenant, (&chosen, &listed), now)
     }
 }
 
@@ -79,7 +138,9 @@ impl BackupService for Backups {
 
     async fn create_backup(&self, request: Request<v1::CreateBackupRequest>) -> Result<Response<v1::CreateBackupResponse>, Status> {
         let call = ChangeCall::receive(request)?;
-        let checked = call.check(|check, it| Some(ask(BackupCommand::Request(check.name(TENANT, &it.tenant)?))))?;
+        let (retry, name) = call.check(|check, it| check.name(TENANT, &it.tenant))?;
+        check_own(&self.context, &call.access, &name).await?;
+        let checked = (retry, ask(BackupCommand::Request(name)));
         Ok(Response::new(v1::CreateBackupResponse { revision: self.change(&call.access, checked, call.message.dry_run).await? }))
     }
 
@@ -87,28 +148,14 @@ impl BackupService for Backups {
         let name = Check::all(|check| check.name(TENANT, &request.get_ref().tenant))?;
         let state = self.context.state(true).await?;
         let tenant = Access::of_request(&request)?.find_tenant(&state, &name)?;
-        if state.recovery_point(tenant.id).is_none() {
-            return Ok(Response::new(v1::ListBackupsResponse::default()));
-        }
-        let failed = |reason, why: &str| {
-            ApiError::new(Code::FailedPrecondition, reason, format!("the backups of tenant {name} cannot be listed: {why}"))
-        };
-        let cluster = tenant.phase.binding().ok_or_else(|| failed("NOT_PLACED", "it is in no cluster"))?.cluster;
-        let intent =
-            v1::TenantIntent { uid: tenant.id.to_string(), backup: wire_backup_intent(&state, tenant.id, cluster), ..Default::default() };
-        let question = v1::DiffQuestion { id: Uuid::new_v4().to_string(), tenant: Some(intent), list_backups: true, ..Default::default() };
-        let answer = self.context.handle.ask_agent(cluster, question).await.map_err(|why| failed("AGENT_SILENT", &why.to_string()))?;
-        let mut listed = answer.backups.ok_or_else(|| failed("AGENT_REFUSES", &answer.error))?;
-        listed.backups.iter_mut().for_each(|backup| check_date(&state, tenant.id, backup));
-        Ok(Response::new(listed))
+        Ok(Response::new(self.list(&state, &tenant).await?))
     }
 
     async fn restore_tenant(&self, request: Request<v1::RestoreTenantRequest>) -> Result<Response<v1::RestoreTenantResponse>, Status> {
         let call = ChangeCall::receive(request)?;
-        let (retry, (name, point)) = call.check(|check, it| {
-            let backup = check.required(At::Top("backup"), it.backup.as_ref())?;
-            Some((check.name(TENANT, &it.tenant)?, point(check, At::Top("backup"), backup)?))
-        })?;
+        let (retry, (name, named)) =
+            call.check(|check, it| check.name(TENANT, &it.tenant).zip(check.optional(BACKUP, it.backup.as_ref(), point)))?;
+        let point = self.choose(&call, &retry, &name, named).await?;
         let state = self.context.state(true).await?;
         let tenant =
             call.access.find_tenant(&state, &name).ok().filter(|it| state.restore_of(it.id).is_none_or(|open| open.point != point));

@@ -78,6 +78,8 @@ change_messages! {
     "CreatePlan": CreatePlanRequest,
     "ControlPlan": ControlPlanRequest,
     "WaiveFence": WaiveFenceRequest,
+    "CreateToken": CreateTokenRequest,
+    "RevokeToken": RevokeTokenRequest,
 }
 
 /// A call that changes something.

@@ -259,9 +259,14 @@ impl FleetService for Fleet {
     }
 
     async fn list_classes(&self, request: Request<v1::ListClassesRequest>) -> Result<Response<v1::ListClassesResponse>, Status> {
+        let is_client = Access::of_request(&request)?.is_client();
         let state = self.context.read(request.into_inner().consistency).await?;
         let stocks = stocks(&state);
         let wire = |found: &Arc<roadstead_core::model::ClassVersion>| {
+            if is_client {
+                let (name, version, values_schema_json) = (found.name.to_string(), found.version.clone(), found.values_schema.clone());
+                return v1::Class { name, version, values_schema_json, ..Default::default() };
+            }
             let tenants = class::tenants_in(&state, found);
             v1::Class { stocks: wire_stocks(&stocks, found), ..class::wire_without_template(found, tenants) }
         };

@@ -7,8 +7,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use axum::extract::{Request, State};
+use axum::http::StatusCode;
+use axum::http::header::CONTENT_TYPE;
 use axum::middleware::Next;
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use roadstead_wire::errors::{self, ApiError, RETRY_SOON};
 use roadstead_wire::identity::IdentityError;
 use tonic::{Code, Status};
@@ -34,9 +36,11 @@ const STREAMS: &[&str] = &[
     "grpc.health.v1.Health/Watch",
     "grpc.reflection.v1.ServerReflection/ServerReflectionInfo",
 ];
-/// The gate does not count this stream and [`WATCH`], because the number of watchers has its own limit.
-const WATCH_INTENT: &str = "roadstead.v1.AgentService/WatchIntent";
-const WATCH: &str = "roadstead.v1.PlacementService/Watch";
+/// The gate does not count these calls, because watchers and waiting callers have their own limits.
+const WITH_OWN_LIMIT: [&str; 3] =
+    ["roadstead.v1.AgentService/WatchIntent", "roadstead.v1.PlacementService/Watch", "roadstead.v1.PlacementService/WaitTenants"];
+/// The answer to a request that is not gRPC. gRPC reports errors with the status 200, which other clients take for a success.
+const NOT_GRPC: &str = r#"{"error": {"code": "INVALID_ARGUMENT", "reason": "NOT_GRPC", "message": "this port serves only gRPC: send JSON to the portal (`roadstead portal`)"}}"#;
 
 /// Counts of the calls in progress.
 #[derive(Debug, Default)]
@@ -71,11 +75,14 @@ impl Drop for Permit {
 /// Passes a call on to its service, or refuses it.
 pub async fn pass(State(gate): State<Arc<Gate>>, request: Request, next: Next) -> Response {
     let rpc = request.uri().path().trim_start_matches('/').to_owned();
+    if !request.headers().get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc")) {
+        return (StatusCode::UNSUPPORTED_MEDIA_TYPE, [(CONTENT_TYPE, "application/json")], NOT_GRPC).into_response();
+    }
     if let Err(error) = admit(&request, &rpc) {
         return refuse(error);
     }
-    if rpc == WATCH || rpc == WATCH_INTENT {
-        return next.run(request).await;
+    if WITH_OWN_LIMIT.contains(&rpc.as_str()) {
+        return with_details(next.run(request).await);
     }
     let stream = STREAMS.contains(&rpc.as_str());
     let permit = if stream { Permit::take(&gate.streams, MAX_STREAMS, "streams") } else { Permit::take(&gate.unary, MAX_UNARY, "calls") };

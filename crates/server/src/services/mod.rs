@@ -4,15 +4,17 @@
 //! Modules in reading order:
 //! - for all services: [`gate`] (authorisation, concurrency limits, deadlines), [`context`] (shared data), `change` (the first steps of calls that
 //!   change something), [`dry_run`], [`listing`] (pages), `schema_cache`, `sleep` and `class_checks`,
-//! - `PlacementService`: [`placement`], `owners`, `tenant_changes`, `place_request` and [`place_stream`], `tenant_reads`, `diff`, `watch_route`,
+//! - `PlacementService`: [`placement`], `owners`, `tenant_changes`, `place_request` and [`place_stream`], `tenant_reads`, `diff`, `waiting`,
+//!   `watch_route`,
 //! - `SecretService`: [`secret`],
-//! - `BackupService`: [`backup`], `new_tenants` (clones, and tenants that return from a store),
+//! - `BackupService`: `restore_choice`, [`backup`], `new_tenants` (clones, and tenants that return from a store),
 //! - `FleetService`: [`fleet`], `cluster_facts`, `try_changes`,
 //! - `AgentService`: `reported_versions`, [`agent`], `intents`,
 //! - `MigrationService`: [`migration`], `move_warnings`, `move_checks` (obstacles before a move),
 //! - `RolloutService`: [`rollout`],
 //! - `SpillService`: [`spill`],
 //! - `PlanService`: [`plan`], `automatic_plans` (the plans that the leader makes by itself),
+//! - `instance` (addresses, outputs and logs, from agents), `usage`, `token`,
 //! - [`join`] and [`admin`].
 
 pub mod gate;
@@ -31,9 +33,11 @@ mod place_request;
 pub mod place_stream;
 mod tenant_reads;
 mod diff;
+mod waiting;
 mod watch_route;
 
 pub mod secret;
+mod restore_choice;
 pub mod backup;
 mod new_tenants;
 mod superseded;
@@ -55,6 +59,10 @@ pub mod rollout;
 pub mod plan;
 mod automatic_plans;
 
+mod instance;
+mod usage;
+mod token;
+
 pub mod spill;
 pub mod join;
 pub mod admin;
@@ -69,6 +77,7 @@ use roadstead_api::v1::admin_service_server::AdminServiceServer;
 use roadstead_api::v1::agent_service_server::AgentServiceServer;
 use roadstead_api::v1::backup_service_server::BackupServiceServer;
 use roadstead_api::v1::fleet_service_server::FleetServiceServer;
+use roadstead_api::v1::instance_service_server::InstanceServiceServer;
 use roadstead_api::v1::join_service_server::JoinServiceServer;
 use roadstead_api::v1::migration_service_server::MigrationServiceServer;
 use roadstead_api::v1::placement_service_server::PlacementServiceServer;
@@ -76,11 +85,14 @@ use roadstead_api::v1::plan_service_server::PlanServiceServer;
 use roadstead_api::v1::rollout_service_server::RolloutServiceServer;
 use roadstead_api::v1::secret_service_server::SecretServiceServer;
 use roadstead_api::v1::spill_service_server::SpillServiceServer;
+use roadstead_api::v1::token_service_server::TokenServiceServer;
+use roadstead_api::v1::usage_service_server::UsageServiceServer;
 use tokio::task::JoinHandle;
 use tonic::service::Routes;
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
+use crate::audit::{self, AuditLog};
 use crate::expiry::Certificates;
 use crate::handle::Handle;
 use crate::watch;
@@ -91,6 +103,7 @@ use backup::Backups;
 use context::Context;
 use fleet::Fleet;
 use gate::Gate;
+use instance::Instances;
 use join::Joins;
 use migration::Migrations;
 use placement::Placement;
@@ -98,6 +111,9 @@ use plan::Plans;
 use rollout::Rollouts;
 use secret::Secrets;
 use spill::Spill;
+use token::Tokens;
+use usage::Usage;
+use waiting::Waits;
 use watch_route::WatchRoute;
 
 /// The largest request in bytes: the default of gRPC, enough for reports on about 2,000 tenants.
@@ -124,7 +140,7 @@ pub struct Services {
 /// # Panics
 /// If the embedded protobuf descriptors cannot be decoded.
 #[must_use]
-pub fn router(handle: &Handle, certificates: &Certificates) -> Services {
+pub fn router(handle: &Handle, certificates: &Certificates, audit: AuditLog) -> Services {
     let (history, hub) = watch::start(handle.clone());
     let context = Arc::new(Context::new(handle.clone(), Arc::clone(&history)));
     let (reporter, health) = tonic_health::server::health_reporter();
@@ -134,11 +150,11 @@ pub fn router(handle: &Handle, certificates: &Certificates) -> Services {
         .build_v1()
         .expect("the descriptors come from the same build");
     let watch_route = WatchRoute { context: Arc::clone(&context) };
-    let issuer = certificates.issuer.clone();
+    let (issuer, waits) = (certificates.issuer.clone(), Waits::new(Arc::clone(&context)));
     let mut routes = Routes::new(health)
         .add_service(reflection)
         .add_service(
-            PlacementServiceServer::new(Placement { context: Arc::clone(&context) })
+            PlacementServiceServer::new(Placement { context: Arc::clone(&context), waits: Arc::clone(&waits) })
                 .max_decoding_message_size(MAX_MESSAGE_BYTES)
                 .max_encoding_message_size(MAX_ANSWER_BYTES),
         )
@@ -158,6 +174,9 @@ pub fn router(handle: &Handle, certificates: &Certificates) -> Services {
         .add_service(RolloutServiceServer::new(Rollouts { context: Arc::clone(&context) }).max_encoding_message_size(MAX_ANSWER_BYTES))
         .add_service(SpillServiceServer::new(Spill { context: Arc::clone(&context) }).max_encoding_message_size(MAX_ANSWER_BYTES))
         .add_service(PlanServiceServer::new(Plans { context: Arc::clone(&context) }).max_encoding_message_size(MAX_ANSWER_BYTES))
+        .add_service(InstanceServiceServer::new(Instances { context: Arc::clone(&context) }))
+        .add_service(UsageServiceServer::new(Usage { context: Arc::clone(&context) }))
+        .add_service(TokenServiceServer::new(Tokens { context: Arc::clone(&context) }))
         .add_service(JoinServiceServer::new(Joins::new(Arc::clone(&context), issuer)).max_decoding_message_size(MAX_JOIN_BYTES))
         .add_service(
             AdminServiceServer::new(Admin { context, certificates: certificates.clone() })
@@ -165,11 +184,13 @@ pub fn router(handle: &Handle, certificates: &Certificates) -> Services {
                 .max_encoding_message_size(MAX_ANSWER_BYTES),
         );
     let router = std::mem::take(routes.axum_router_mut());
-    let router =
-        router.route_service(watch_route::PATH, watch_route).layer(middleware::from_fn_with_state(Arc::new(Gate::default()), gate::pass));
+    let router = router
+        .route_service(watch_route::PATH, watch_route)
+        .layer(middleware::from_fn_with_state(Arc::new(Gate::default()), gate::pass))
+        .layer(middleware::from_fn_with_state(audit, audit::record));
     let readiness = tokio::spawn(follow_readiness(handle.clone(), reporter));
     let plans = tokio::spawn(automatic_plans::run(handle.clone()));
-    Services { routes: Routes::from(router), history, tasks: vec![hub, readiness, plans] }
+    Services { routes: Routes::from(router), history, tasks: vec![hub, readiness, plans, tokio::spawn(waits.run())] }
 }
 
 /// Updates the health service: `SERVING` while this replica knows a leader and is not stopping.
@@ -191,6 +212,9 @@ async fn follow_readiness(handle: Handle, reporter: HealthReporter) {
             "roadstead.v1.AdminService",
             "roadstead.v1.RolloutService",
             "roadstead.v1.SpillService",
+            "roadstead.v1.InstanceService",
+            "roadstead.v1.UsageService",
+            "roadstead.v1.TokenService",
         ] {
             reporter.set_service_status(service, status).await;
         }

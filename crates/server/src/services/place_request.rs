@@ -1,11 +1,15 @@
 //! A checked `PlaceTenantRequest`, for `PlaceTenant` and for the stream `PlaceTenants`.
 
 use roadstead_api::v1;
-use roadstead_core::model::{Retry, TenantSpec};
+use roadstead_core::model::{Kind, Name, Retry, TenantSpec};
+use roadstead_core::rules::rollout::has_failed;
+use roadstead_core::state::State;
+use roadstead_wire::class::tenants_in;
 use roadstead_wire::errors::ApiError;
 use roadstead_wire::tenant;
 
 use super::change::ChangeCall;
+use super::context::Context;
 
 /// A placement with valid fields, for an owner that the caller has access to. The values are not checked against the class yet.
 #[derive(Debug)]
@@ -17,13 +21,28 @@ pub(super) struct PlaceRequest {
 }
 
 impl PlaceRequest {
-    /// Checks everything that does not depend on the state.
+    /// Checks the fields, and gives a spec without a version the current version of its class.
     ///
     /// # Errors
-    /// `INVALID_ARGUMENT` with all violations, or `PERMISSION_DENIED`.
-    pub(super) fn check(call: &ChangeCall<v1::PlaceTenantRequest>) -> Result<Self, ApiError> {
-        let (retry, spec) = call.check(|check, message| tenant::spec(check, &message.name, message.spec.as_ref()))?;
+    /// `INVALID_ARGUMENT` with all violations, `PERMISSION_DENIED`, or `NOT_FOUND` if the class has no current version.
+    pub(super) async fn check(context: &Context, call: &ChangeCall<v1::PlaceTenantRequest>) -> Result<Self, ApiError> {
+        let completed = match call.message.spec.as_ref().filter(|spec| spec.version.is_empty() && Name::new(&spec.class).is_ok()) {
+            Some(spec) => {
+                let state = context.state(true).await?;
+                let version = current_version(&state, &spec.class).ok_or_else(|| ApiError::not_found(Kind::Class, &spec.class))?;
+                Some(v1::TenantSpec { version, ..spec.clone() })
+            }
+            None => None,
+        };
+        let (retry, spec) = call.check(|check, it| tenant::spec(check, &it.name, completed.as_ref().or(it.spec.as_ref())))?;
         call.access.check_spec(&spec)?;
         Ok(Self { retry, spec: Box::new(spec), wait: call.message.wait.unwrap_or(true) })
     }
+}
+
+/// The version that most tenants of a class have, or else the newest one. So a new version reaches new tenants only through a roll-out.
+fn current_version(state: &State, class: &str) -> Option<String> {
+    let usable = state.classes().filter(|it| it.name.as_str() == class && !state.is_retired(&it.name, &it.version));
+    let usable = usable.filter(|it| !has_failed(state, &it.name, &it.version));
+    usable.max_by_key(|it| (tenants_in(state, it), it.created)).map(|it| it.version.clone())
 }

@@ -13,6 +13,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::change::ChangeCall;
 use super::context::Context;
 use super::owners::name_holder;
+use super::waiting::Waits;
 use super::{diff, place_stream, sleep, tenant_changes, tenant_reads, watch_route};
 use crate::auth::Access;
 
@@ -20,6 +21,7 @@ use crate::auth::Access;
 #[derive(Debug)]
 pub struct Placement {
     pub(super) context: Arc<Context>,
+    pub(super) waits: Arc<Waits>,
 }
 
 #[tonic::async_trait]
@@ -106,6 +108,10 @@ impl PlacementService for Placement {
         Ok(Response::new(tenant_reads::events(&self.context, &access, request.get_ref()).await?))
     }
 
+    async fn wait_tenants(&self, request: Request<v1::WaitTenantsRequest>) -> Result<Response<v1::WaitTenantsResponse>, Status> {
+        Ok(Response::new(self.waits.wait(&Access::of_request(&request)?, request.get_ref()).await?))
+    }
+
     type WatchStream = BoxStream<'static, Result<v1::WatchResponse, Status>>;
 
     /// The trait requires this method, but clients do not reach it: [`watch_route::WatchRoute`] serves the same path.
@@ -120,7 +126,7 @@ impl PlacementService for Placement {
     type WatchRoutesStream = BoxStream<'static, Result<v1::WatchRoutesResponse, Status>>;
 
     async fn watch_routes(&self, request: Request<v1::WatchRoutesRequest>) -> Result<Response<Self::WatchRoutesStream>, Status> {
-        let decoded = watch_route::watch_routes(&self.context, &request.into_inner()).await?.map(|message| {
+        let decoded = watch_route::watch_routes(&self.context, &Access::of_request(&request)?, request.get_ref()).await?.map(|message| {
             let message = message?;
             v1::WatchRoutesResponse::decode(message).map_err(|error| ApiError::internal(error.to_string()).into())
         });

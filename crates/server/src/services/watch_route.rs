@@ -48,14 +48,14 @@ pub(super) async fn watch(context: &Context, request: Request<v1::WatchRequest>)
 ///
 /// # Errors
 /// As [`watch`].
-pub(super) async fn watch_routes(context: &Context, message: &v1::WatchRoutesRequest) -> Result<EncodedStream, Status> {
+pub(super) async fn watch_routes(context: &Context, access: &Access, message: &v1::WatchRoutesRequest) -> Result<EncodedStream, Status> {
     let start = Check::all(|check| match check.optional_revision(At::Top("after"), message.after.as_ref())? {
         Some(_) if message.with_initial_state => check.refuse(At::Top("after"), "must be absent if with_initial_state is true"),
         Some(after) => Some(Start::After(after, 0)),
         None if message.with_initial_state => Some(Start::InitialState),
         None => Some(Start::Now),
     })?;
-    let follow = Follow::begin(&context.handle, &context.history, Scope::routes(), start).await?;
+    let follow = Follow::begin(&context.handle, &context.history, Scope::routes(access.only_owners().map(Into::into)), start).await?;
     Ok(follow.into_stream().boxed())
 }
 

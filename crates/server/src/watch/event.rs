@@ -43,7 +43,7 @@ pub struct Entry {
     all_messages: OnceLock<Arc<[Bytes]>>,
     /// Where traffic enters the clusters, before and after this log entry.
     cluster_entries: (ClusterEntries, ClusterEntries),
-    /// The messages for watchers of routes.
+    /// The messages for watchers of all routes.
     route_messages: OnceLock<Arc<[Bytes]>>,
     /// The positions of changes by the name of their cluster.
     pub by_cluster: HashMap<Name, Vec<usize>>,
@@ -129,7 +129,8 @@ impl Entry {
     #[must_use]
     pub fn messages(&self, scope: &Scope, after_ordinal: u32) -> Arc<[Bytes]> {
         if scope.is_of_routes() {
-            return Arc::clone(self.route_messages.get_or_init(|| self.frame_routes()));
+            let framed = || self.frame_routes(scope);
+            return if scope.owners().is_some() { framed() } else { Arc::clone(self.route_messages.get_or_init(framed)) };
         }
         if scope.is_everything() && after_ordinal == 0 {
             return Arc::clone(self.all_messages.get_or_init(|| self.frame(scope, 0..self.len(), 0)));
@@ -162,10 +163,10 @@ impl Entry {
         frames.finish().into()
     }
 
-    fn frame_routes(&self) -> Arc<[Bytes]> {
+    fn frame_routes(&self, scope: &Scope) -> Arc<[Bytes]> {
         let mut frames = Frames::new(self.revision);
         let (before, after) = &self.cluster_entries;
-        routes::events(&self.applied.changes, &self.names, (before, after)).iter().for_each(|event| frames.add(&encode(event)));
+        routes::events(&self.applied.changes, scope, &self.names, (before, after)).iter().for_each(|event| frames.add(&encode(event)));
         frames.finish().into()
     }
 
@@ -220,7 +221,7 @@ pub fn wire_tenant(
 ) -> v1::Tenant {
     let mut wire = tenant::wire(tenant, facts, &|id| names.get(&id).map_or_else(|| format!("#{}", id.0), ToString::to_string));
     wire.status.get_or_insert_default().sleep = sleep;
-    wire
+    roadstead_wire::tenant_state::with_state(wire)
 }
 
 /// Converts a changed cluster or class, because its status contains counts from the state. Returns `None` for other objects.

@@ -112,7 +112,8 @@ impl InitialState {
         let mut frames = Frames::new(self.state.revision());
         let entries = cluster_entries(&self.state);
         let tenants: Vec<Tenant> = self.state.tenants_after(after.as_ref().map(Name::as_str)).take(TENANTS_PER_MESSAGE).collect();
-        for route in tenants.iter().flat_map(|tenant| routes::routes(tenant, &self.names, &entries)) {
+        let seen = tenants.iter().filter(|tenant| self.scope.sees_owner(&tenant.spec.owner));
+        for route in seen.flat_map(|tenant| routes::routes(tenant, &self.names, &entries)) {
             frames.add(&event::encode(&v1::RouteEvent { r#type: route_event::Type::Initial.into(), route: Some(route) }));
         }
         self.next = match tenants.last() {

@@ -13,6 +13,8 @@ use roadstead_core::rules::routes::route_of;
 use roadstead_core::state::State;
 use roadstead_wire::values::wire_revision;
 
+use super::scope::Scope;
+
 /// Where traffic enters each cluster.
 pub type ClusterEntries = Arc<HashMap<ClusterId, ClusterEntry>>;
 
@@ -40,6 +42,7 @@ pub fn routes(tenant: &Tenant, names: &HashMap<ClusterId, Name>, entries: &HashM
 /// The changes of routes in one log entry, in order. `entries` contains the addresses of all clusters before and after the log entry.
 pub(super) fn events(
     changes: &[Change],
+    scope: &Scope,
     names: &HashMap<ClusterId, Name>,
     entries: (&ClusterEntries, &ClusterEntries),
 ) -> Vec<v1::RouteEvent> {
@@ -49,8 +52,9 @@ pub(super) fn events(
         let Some(id) = after.as_ref().or(before.as_ref()).map(|tenant| tenant.id) else { continue };
         // Compare a tenant's first change with the old cluster addresses, so that a change of these addresses is reported once.
         let known = if compared.insert(id) { entries.0 } else { entries.1 };
-        let was = before.as_ref().map(|tenant| routes(tenant, names, known)).unwrap_or_default();
-        let is = after.as_ref().map(|tenant| routes(tenant, names, entries.1)).unwrap_or_default();
+        let is_seen = |tenant: &&Arc<Tenant>| scope.sees_owner(&tenant.spec.owner);
+        let was = before.as_ref().filter(is_seen).map(|tenant| routes(tenant, names, known)).unwrap_or_default();
+        let is = after.as_ref().filter(is_seen).map(|tenant| routes(tenant, names, entries.1)).unwrap_or_default();
         let event = |kind: route_event::Type, route: &v1::Route| v1::RouteEvent { r#type: kind.into(), route: Some(route.clone()) };
         let find = |routes: &[v1::Route], hostname: &str| routes.iter().find(|route| route.hostname == hostname).cloned();
         events
@@ -90,7 +94,7 @@ mod tests {
             let route = event.route.clone().unwrap();
             format!("{:?} {} {} {}", event.r#type(), route.hostname, route.cluster, route.addresses.join(","))
         };
-        events(changes, &names(), entries).into_iter().map(text).collect()
+        events(changes, &Scope::routes(None), &names(), entries).into_iter().map(text).collect()
     }
 
     #[test]

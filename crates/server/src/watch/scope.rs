@@ -47,10 +47,16 @@ pub struct Scope {
 }
 
 impl Scope {
-    /// The routes of all tenants.
+    /// The routes of the tenants of these owners; `None` means all owners.
     #[must_use]
-    pub fn routes() -> Self {
-        Self { kinds: Kinds::NONE, cluster: None, owners: None, is_of_routes: true }
+    pub fn routes(owners: Option<Arc<[Owner]>>) -> Self {
+        Self { kinds: Kinds::NONE, cluster: None, owners, is_of_routes: true }
+    }
+
+    /// Whether the scope contains tenants of this owner.
+    #[must_use]
+    pub fn sees_owner(&self, owner: &Owner) -> bool {
+        self.owners.as_ref().is_none_or(|owners| owners.contains(owner))
     }
 
     /// Whether the watcher receives routes instead of objects.
@@ -117,7 +123,7 @@ impl Scope {
     /// Whether a tenant is in the scope. A spare enters scopes when a caller takes it.
     #[must_use]
     pub fn sees_tenant(&self, tenant: &Tenant, names: &HashMap<ClusterId, Name>) -> bool {
-        let owner = self.owners.as_ref().is_none_or(|owners| owners.contains(&tenant.spec.owner));
+        let owner = self.sees_owner(&tenant.spec.owner);
         let cluster =
             self.cluster.as_ref().is_none_or(|wanted| places(tenant).iter().any(|place| names.get(&place.binding.cluster) == Some(wanted)));
         owner && cluster && !tenant.spec.is_spare()

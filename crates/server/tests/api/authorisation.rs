@@ -48,7 +48,7 @@ impl Decoder for Raw {
 }
 
 /// Calls an RPC with an empty message. RPCs that change something refuse an empty message. Returns an error only if the role is not allowed.
-async fn check_role(channel: &RetryingChannel, rpc: &str) -> Result<(), Status> {
+pub(crate) async fn check_role(channel: &RetryingChannel, rpc: &str) -> Result<(), Status> {
     let mut grpc = tonic::client::Grpc::new(channel.clone());
     grpc.ready().await.unwrap();
     let path = format!("/{rpc}").parse().unwrap();
@@ -174,9 +174,7 @@ async fn tenant_of_another_owner_looks_like_a_missing_tenant() {
         assert_eq!((code, why), (same_code, same_why), "{rpc}");
         assert_eq!(hidden.message(), missing.message().replace("ghost", "bolts"), "{rpc}");
         assert_eq!(format!("{details:?}").len(), format!("{same_details:?}").len(), "{rpc}: {details:?}");
-        // Clients may not call these RPCs at all, so the error does not depend on the tenant.
-        let by_role = ["undelete", "events"].contains(&rpc);
-        assert_eq!(hidden.code(), if by_role { Code::PermissionDenied } else { Code::NotFound }, "{rpc}");
+        assert_eq!(hidden.code(), Code::NotFound, "{rpc}");
     }
     assert_eq!(world.get("bolts").await, before, "the tenant was not changed");
     // The release of such a tenant writes nothing to the log, and does not record the request id.

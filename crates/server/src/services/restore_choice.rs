@@ -1,0 +1,87 @@
+//! Which backup a restore takes if the caller names none, and which restores a client may ask for.
+
+use std::time::Duration;
+
+use roadstead_core::model::backup::{Cause, Point};
+use roadstead_core::model::{EventKind, Millis, Tenant, Timestamp, TroubleCause};
+use roadstead_core::rules::rollout::has_failed;
+use roadstead_core::state::State;
+use roadstead_wire::errors::ApiError;
+use tonic::Code;
+
+use crate::auth::Access;
+
+/// A client restores a tenant at most this often within [`RESTORE_WINDOW`]. Each restore reads a whole backup, and keeps another one.
+const MAX_RESTORES: usize = 3;
+const RESTORE_WINDOW: Millis = Millis::from_secs(3600);
+
+/// The backup of the open restore, or else the newest one. `listed` are the backups in the tenant's repository, newest last.
+pub(super) fn newest(state: &State, tenant: &Tenant, listed: &[Point]) -> Option<Point> {
+    let open = state.restore_of(tenant.id).map(|open| &open.point);
+    // A restored service may have forgotten the end of the open restore.
+    let is_overtaken = state.facts_of(tenant.id).and_then(|it| it.trouble.as_ref()?.cause()) == Some(TroubleCause::LaterEpoch);
+    // A restored service may lack the newest backup. After replaced data, only the service knows with which backup the tenant went on.
+    let last = listed.last().filter(|it| it.cause != Cause::Replaced);
+    let known = state.backups_of(tenant.id).and_then(|it| it.newest.as_ref());
+    open.filter(|_| !is_overtaken).or(known.max(last)).or(open).cloned()
+}
+
+/// A time on both clocks: events have the replicated time, and backups the wall time.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Now {
+    pub(super) replicated: Timestamp,
+    pub(super) wall: Timestamp,
+}
+
+/// Refuses a restore that only an operator may ask for. Returns the backup as it is listed, so that a client cannot choose its class version.
+pub(super) fn check_for_client(
+    state: &State,
+    access: &Access,
+    tenant: &Tenant,
+    (point, listed): (&Point, &[Point]),
+    now: Now,
+) -> Result<Point, ApiError> {
+    // Until a clone has its own repository, it lists that of its original.
+    let is_own = state.backups_of(tenant.id).is_some_and(|it| it.extras.origin.is_none());
+    let point =
+        listed.iter().find(|it| is_own && (it.revision, it.time) == (point.revision, point.time)).ok_or_else(|| no_backup(tenant))?;
+    let (name, (class, version)) = (&tenant.spec.name, &point.class);
+    if has_failed(state, class, version) {
+        return Err(access.denied("VERSION_FAILED", format!("the backup has {class}@{version}, which has failed: choose another backup")));
+    }
+    // Other events can displace those of restores, but each restore that has overwritten data has also saved it.
+    let (events, _) = state.events_of(tenant.id);
+    let begun = events.iter().filter(|it| matches!(it.kind, EventKind::RestoreBegan(_))).map(|it| now.replicated.since(it.time));
+    let saved = listed.iter().filter(|it| it.cause == Cause::Replaced && it.time <= now.wall).map(|it| now.wall.since(it.time));
+    pause_after(begun).max(pause_after(saved)).map_or(Ok(point.clone()), |pause| {
+        let minutes = pause.as_secs().div_ceil(60);
+        let message = format!("tenant {name} was restored {MAX_RESTORES} times within an hour: try again in {minutes} minutes");
+        Err(ApiError::new(Code::ResourceExhausted, "TOO_MANY_RESTORES", message).retry_after(pause))
+    })
+}
+
+pub(super) fn no_backup(tenant: &Tenant) -> ApiError {
+    ApiError::new(
+        Code::NotFound,
+        "NO_BACKUP",
+        format!("tenant {} has no such backup: choose one that ListBackups returns", tenant.spec.name),
+    )
+}
+
+/// How long the next restore must wait after restores of these ages.
+fn pause_after(ages: impl Iterator<Item = Millis>) -> Option<Duration> {
+    let mut ages = Vec::from_iter(ages.filter(|age| *age < RESTORE_WINDOW));
+    ages.sort_unstable();
+    ages.get(MAX_RESTORES - 1).map(|age| Duration::from_millis(RESTORE_WINDOW.0 - age.0))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_fourth_restore_waits_until_the_third_last_is_an_hour_old() {
+        let pause = |minutes: &[u64]| pause_after(minutes.iter().map(|it| Millis::from_secs(it * 60))).map(|it| it.as_secs() / 60);
+        assert_eq!([pause(&[1, 2]), pause(&[60, 1, 2]), pause(&[55, 50, 1, 2])], [None, None, Some(10)]);
+    }
+}
