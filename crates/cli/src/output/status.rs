@@ -8,6 +8,8 @@ use roadstead_core::model::{Name, TenantId};
 use roadstead_documents::quantity::Span;
 use roadstead_documents::resources::{Capacity, Requests, Resources};
 use roadstead_documents::tenant::timestamp_from_wire;
+pub use roadstead_wire::tenant_state::has_desired_state;
+use roadstead_wire::tenant_state::state_of;
 use serde::Serialize;
 
 use super::details::ClusterDetails;
@@ -41,42 +43,21 @@ pub const ASLEEP: &str = "Asleep";
 /// Shown instead of the phase while a tenant that should be hibernated or archived has not stopped yet.
 pub const STOPPING: &str = "Stopping";
 
-/// The state of a tenant in tables. A tenant that should run shows its phase, or `Asleep`. Other tenants show `Stopping`, `Hibernated` or
-/// `Archived` instead of the phases `Running` and `Placed`, which do not show whether a tenant has stopped.
+/// The state of a tenant in tables.
 #[must_use]
 pub fn shown_phase(tenant: &v1::Tenant) -> &'static str {
-    let status = tenant.status.clone().unwrap_or_default();
-    let is_asleep = status.phase() == v1::Phase::Running && status.sleep.is_some_and(|sleep| sleep.asleep);
-    let stopped = match tenant.spec.as_ref().map(v1::TenantSpec::desired).unwrap_or_default() {
-        v1::Desired::Unspecified | v1::Desired::Running if is_asleep => return ASLEEP,
-        v1::Desired::Unspecified | v1::Desired::Running => return phase(status.phase()),
-        v1::Desired::Hibernated => "Hibernated",
-        v1::Desired::Archived => "Archived",
-    };
-    let trouble = status.trouble.as_ref().map(v1::Trouble::kind);
-    match (status.phase(), trouble) {
-        (v1::Phase::Running, _) => STOPPING,
-        // Neither a loss nor a warning prevents a tenant from stopping.
-        (v1::Phase::Placed, None | Some(v1::trouble::Kind::VolumeLost | v1::trouble::Kind::SecretLost | v1::trouble::Kind::Warning)) => {
-            stopped
-        }
-        (v1::Phase::Placed, Some(_)) => STOPPING,
-        (other, _) => phase(other),
-    }
-}
-
-/// Whether a tenant has reached its desired state: it runs or sleeps without trouble, or is hibernated or archived as requested. In a
-/// silent cluster, and until all clusters have reported after a restore, this is unknown.
-#[must_use]
-pub fn has_desired_state(tenant: &v1::Tenant) -> bool {
-    let Some(status) = tenant.status.as_ref().filter(|status| !status.cluster_silent && !status.restoring) else { return false };
-    let is_well = status.trouble.as_ref().is_none_or(|trouble| trouble.kind() == v1::trouble::Kind::Warning);
-    let move_stage = status.r#move.as_ref().map(v1::TenantMove::stage);
-    match shown_phase(tenant) {
-        RUNNING | ASLEEP => is_well,
-        // In these stages of a move, the phase is `Placed` although processes may still run.
-        _ if matches!(move_stage, Some(v1::MigrationStage::Quiesce | v1::MigrationStage::Activate)) => false,
-        stage => ["Hibernated", "Archived"].contains(&stage),
+    match state_of(tenant) {
+        v1::TenantState::Unspecified => "Unknown",
+        v1::TenantState::Pending => "Pending",
+        v1::TenantState::Placed => "Placed",
+        v1::TenantState::Running => RUNNING,
+        v1::TenantState::Asleep => ASLEEP,
+        v1::TenantState::Stopping => STOPPING,
+        v1::TenantState::Hibernated => "Hibernated",
+        v1::TenantState::Archived => "Archived",
+        v1::TenantState::Releasing => "Releasing",
+        v1::TenantState::Retained => "Retained",
+        v1::TenantState::Purging => "Purging",
     }
 }
 

@@ -17,12 +17,16 @@ use crate::verbs::server::start_failure;
 /// # Errors
 /// The replica does not start.
 pub async fn start_here(plan: &ReplicaPlan) -> Result<RunningServer, Failure> {
+    start_with_probes(plan, None).await
+}
+
+async fn start_with_probes(plan: &ReplicaPlan, probes: Option<Listen>) -> Result<RunningServer, Failure> {
     let config = ServerConfig {
         data: plan.data.clone(),
         tls: plan.tls_files(),
         client: Listen::Address(address(&plan.info.client_address)?),
         peer: Listen::Address(address(&plan.info.peer_address)?),
-        probes: None,
+        probes,
         issuer: plan.issuer.clone().map(|Files { certificate, key, .. }| IssuerFiles { certificate, key, life: AGENT_LIFE }),
         tuning: Tuning::default(),
     };
@@ -38,10 +42,18 @@ fn address(text: &str) -> Result<SocketAddr, Failure> {
 /// # Errors
 /// A replica does not start. Replicas that run already are killed.
 pub async fn start_all_here(trial: &Trial) -> Result<Vec<RunningServer>, Failure> {
+    start_all_with_probes(trial, None).await
+}
+
+/// Like [`start_all_here`]. The first replica serves its metrics at `probes`.
+///
+/// # Errors
+/// As for [`start_all_here`].
+pub async fn start_all_with_probes(trial: &Trial, mut probes: Option<Listen>) -> Result<Vec<RunningServer>, Failure> {
     let mut running = Vec::new();
     for (index, plan) in trial.plans.iter().enumerate() {
         trial.make_replica(index).await?;
-        running.push(start_here(plan).await?);
+        running.push(start_with_probes(plan, probes.take()).await?);
     }
     Ok(running)
 }

@@ -5,7 +5,7 @@ use clap::Command;
 /// The title of each group, and its commands. Every command that is not hidden must be in one group.
 pub const GROUPS: [(&str, &[&str]); 8] = [
     ("Try it", &["dev", "demo"]),
-    ("Read", &["status", "get", "describe", "explain", "events", "logs", "top", "watch", "wait", "ui"]),
+    ("Read", &["status", "get", "describe", "explain", "events", "logs", "outputs", "top", "watch", "wait", "ui"]),
     ("Work with documents", &["apply", "diff", "simulate", "render", "class", "schema"]),
     (
         "Change tenants",
@@ -28,7 +28,7 @@ pub const GROUPS: [(&str, &[&str]); 8] = [
     ),
     ("Move tenants", &["move", "migration", "drain", "rebalance", "plan"]),
     ("Manage clusters", &["join", "check", "cordon", "uncordon", "allow-removals", "forget"]),
-    ("Operate", &["server", "admin", "agent", "relay", "spill", "export", "pki"]),
+    ("Operate", &["server", "portal", "token", "admin", "agent", "relay", "spill", "export", "pki"]),
     ("Set up this program", &["config", "version", "completion"]),
 ];
 

@@ -12,6 +12,7 @@ pub mod describe;
 pub mod events;
 pub mod status;
 pub mod logs;
+pub mod outputs;
 pub mod routes;
 pub mod capacity;
 pub mod apply;
@@ -39,6 +40,8 @@ pub mod class;
 pub mod rollout;
 pub mod watch;
 pub mod admin;
+pub mod token;
+pub mod portal;
 pub mod server;
 pub mod agent;
 pub mod probe;
@@ -87,6 +90,8 @@ enum Verb {
     Status(status::Status),
     /// Print the logs of a tenant's containers.
     Logs(logs::Logs),
+    /// Print a tenant's outputs, such as its first password.
+    Outputs(outputs::Outputs),
     /// Wait until objects are ready, done or deleted.
     Wait(wait::Wait),
     /// Apply documents: create missing objects, change objects that differ.
@@ -168,6 +173,11 @@ enum Verb {
         after_help = "Examples:\n  roadstead admin status\n  roadstead admin members list\n  roadstead admin backup -o fleet.backup"
     )]
     Admin(admin::Admin),
+    /// Create, list and revoke the tokens with which programs call the portal.
+    #[command(subcommand, after_help = "Examples:\n  roadstead token create signup --owner acme\n  roadstead token revoke signup")]
+    Token(token::TokenVerb),
+    /// Serve the API as HTTP and JSON, for callers with a token.
+    Portal(Box<portal::Portal>),
     /// Create and run replicas of the placement service.
     #[command(
         subcommand,
@@ -253,6 +263,7 @@ impl Verb {
             Self::Describe(verb) => verb.run().await,
             Self::Status(verb) => verb.run().await,
             Self::Logs(verb) => verb.run().await,
+            Self::Outputs(verb) => verb.run().await,
             Self::Wait(verb) => verb.run().await,
             Self::Version(verb) => verb.run().await,
             Self::Apply(verb) => verb.run().await,
@@ -289,6 +300,8 @@ impl Verb {
             Self::Release(verb) => verb.run().await,
             Self::Forget(verb) => verb.run().await,
             Self::Admin(verb) => verb.run().await,
+            Self::Token(verb) => verb.run().await,
+            Self::Portal(verb) => verb.run().await,
             Self::Server(verb) => verb.run().await,
             Self::Agent(verb) => verb.run().await,
             Self::Probe(verb) => verb.run().await,

@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use futures::StreamExt;
 use roadstead_api::v1;
+use roadstead_api::v1::verdict::Reason;
 use roadstead_client::{Client, send};
 use roadstead_controllers::join::needs::parsed;
 use roadstead_documents::tenant::ClassRef;
@@ -24,6 +25,8 @@ const MAX_NAMED: usize = 5;
 pub(super) const MANY: usize = 20;
 /// Pause between two rounds of requests to agents. For each answer, an agent sends a few requests to the API server of its cluster.
 const ASK_EVERY: Duration = Duration::from_secs(1);
+/// The most tenants of one call of `WaitTenants`.
+const NAMES_IN_A_WAIT: usize = 1000;
 /// Number of concurrent requests to agents. An agent answers at most this number of requests at a time.
 const ASKED_AT_A_TIME: usize = 4;
 /// A changed tenant counts as ready after it has run without trouble for this time. An agent reports after 5 s that a tenant is not ready,
@@ -242,13 +245,68 @@ pub(super) fn check_state(name: &str, found: Option<&v1::Tenant>) -> Result<(), 
     Err(if is_final { Unmet::Never(reason) } else { Unmet::Yet(reason) })
 }
 
-/// Waits until changes of existing tenants are carried out. The phase does not show this: a tenant keeps running during a change, and its
-/// agent does not report a successful change. So this function asks the agent whether any object still differs from the desired state.
-/// `open` has the time since which each tenant's objects are up to date; `None` while that is unknown.
+/// Waits until the service finds the changes of these tenants carried out. A tenant with a time in `open` has no change, and only lacks the
+/// proof that it keeps running.
 ///
 /// # Errors
 /// The time limit is over. The message lists tenants whose changes are not carried out, with the reasons.
 async fn until_steady(client: &Client, mut open: BTreeMap<String, Option<Instant>>, waiting: Waiting) -> Result<(), Failure> {
+    let (all, mut progress) = (open.len(), Progress::default());
+    while !open.is_empty() {
+        let next_round = Instant::now() + ASK_EVERY.min(waiting.left());
+        let Some(verdicts) = verdicts(client, Vec::from_iter(open.keys().cloned()), next_round).await? else {
+            return until_steady_by_diffs(client, open, waiting).await;
+        };
+        let (is_late, mut why) = (waiting.is_over(), Vec::new());
+        open.retain(|name, _| verdicts.get(name).is_none_or(|verdict| verdict.result() != v1::verdict::Result::Reached));
+        // Some failures may pass, so only the time limit and those in `check_state` end the wait.
+        for (name, tenant) in read_tenants(client, &open.keys().cloned().collect()).await? {
+            match (check_state(&name, tenant.as_ref()), verdicts.get(&name).filter(|verdict| verdict.reason() != Reason::Settling)) {
+                (Err(unmet), _) => {
+                    why.push(unmet.into_reason(&name)?);
+                    open.insert(name, None);
+                }
+                (Ok(()), _) if tenant.as_ref().is_some_and(should_stop) => drop(open.remove(&name)),
+                (Ok(()), _) if is_late && open[&name].is_some() => {
+                    warn_of_short_trial(&name);
+                    open.remove(&name);
+                }
+                (Ok(()), Some(verdict)) => why.push(format!("{name} is not changed yet: {}", verdict.message)),
+                (Ok(()), None) => why.push(format!("{name} was started or changed just now")),
+            }
+        }
+        if !open.is_empty() && is_late {
+            return Err(timed_out(open.len(), all, DESIRED_STATE, why));
+        }
+        if !open.is_empty() {
+            progress.print(waiting, &why);
+            tokio::time::sleep_until(next_round).await;
+        }
+    }
+    Ok(())
+}
+
+/// The verdicts by name, at the latest at `end`. `None` if the service is older than verdicts.
+async fn verdicts(client: &Client, names: Vec<String>, end: Instant) -> Result<Option<BTreeMap<String, v1::Verdict>>, Failure> {
+    let mut all = BTreeMap::new();
+    for names in names.chunks(NAMES_IN_A_WAIT) {
+        let timeout = end.saturating_duration_since(Instant::now()).try_into().ok();
+        let request = v1::WaitTenantsRequest { names: names.to_vec(), timeout, ..Default::default() };
+        match send!(client, "wait for tenants", placement, wait_tenants, request) {
+            Err(roadstead_client::Error::Call { status, .. }) if status.code() == tonic::Code::Unimplemented => return Ok(None),
+            answer => all.extend(answer?.verdicts.into_iter().map(|verdict| (verdict.name.clone(), verdict))),
+        }
+    }
+    Ok(Some(all))
+}
+
+fn warn_of_short_trial(name: &str) {
+    print_note!("warning: tenant/{name} runs, but --timeout was too short to see whether it keeps running for 8 s");
+}
+
+/// Like [`until_steady`], for an older service: asks the agent whether any object still differs from the desired state. `open` has the time
+/// since which each tenant's objects are up to date; `None` while that is unknown.
+async fn until_steady_by_diffs(client: &Client, mut open: BTreeMap<String, Option<Instant>>, waiting: Waiting) -> Result<(), Failure> {
     let (all, mut progress) = (open.len(), Progress::default());
     // Tenants without a change that have shown no trouble. A short time limit ends their trial, and does not fail them.
     let mut unsuspected: BTreeSet<String> = open.iter().filter(|(_, since)| since.is_some()).map(|(name, _)| name.clone()).collect();
@@ -292,7 +350,7 @@ async fn until_steady(client: &Client, mut open: BTreeMap<String, Option<Instant
                 }
                 Ok(()) if settled.contains(&name) || !runs || is_late && unsuspected.contains(&name) => {
                     if runs && !settled.contains(&name) {
-                        print_note!("warning: tenant/{name} runs, but --timeout was too short to see whether it keeps running for 8 s");
+                        warn_of_short_trial(&name);
                     }
                     why.remove(&name);
                     open.remove(&name);
@@ -326,7 +384,7 @@ async fn settled_before<T>(open: &BTreeMap<String, Option<Instant>>, read: impl 
     (settled, read.await)
 }
 
-/// Checks that all objects of a tenant in its cluster are up to date. Returns `Ok` if the certificate may not ask the agent.
+/// Checks that all objects of a tenant in its cluster are up to date.
 ///
 /// # Errors
 /// Some objects still differ, or the agent does not answer.
@@ -335,7 +393,7 @@ async fn check_carried_out(client: &Client, name: &str) -> Result<(), String> {
     let answer = send!(client, &format!("diff tenant/{name} in its cluster"), placement, diff_tenant, request).map_err(Failure::from);
     let answer = match answer {
         Ok(answer) => answer,
-        Err(failure) if failure.exit == Exit::Permission => return Ok(()),
+        Err(failure) if failure.exit == Exit::Permission => return check_verdict(client, name).await,
         Err(failure) => return Err(failure.message),
     };
     match &answer.objects[..] {
@@ -344,6 +402,13 @@ async fn check_carried_out(client: &Client, name: &str) -> Result<(), String> {
         [one] => Err(format!("{} still differs", one.object)),
         [first, more @ ..] => Err(format!("{} and {} more objects still differ", first.object, more.len())),
     }
+}
+
+/// Like [`check_carried_out`], for a role that may not compare objects. An older service has no verdict, so only the tenant's status counts.
+async fn check_verdict(client: &Client, name: &str) -> Result<(), String> {
+    let found = verdicts(client, vec![name.to_owned()], Instant::now() + POLL).await.map_err(|failure| failure.message)?;
+    let open = found.into_iter().flatten().find(|(_, it)| !matches!(it.reason(), Reason::Unspecified | Reason::Settling));
+    open.map_or(Ok(()), |(_, verdict)| Err(verdict.message))
 }
 
 /// Waits until each tenant has `reached` a state once. `aim` describes that state in the message of a time-out.

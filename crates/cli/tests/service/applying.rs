@@ -87,8 +87,8 @@ pub(super) async fn a_client_sees_what_it_may_read(service: &Service) {
         let words: Vec<String> = as_client(words);
         service.run(&words.iter().map(String::as_str).collect::<Vec<_>>()).await
     };
-    let shown = run(&["describe", "tenant", "own"]).await.exits(0).says("owner: acme").says("note: no permission to read the history");
-    assert_eq!(shown.err.lines().count(), 1, "{}", shown.err);
+    let shown = run(&["describe", "tenant", "own"]).await.exits(0).says("owner: acme").says("client:");
+    assert_eq!(shown.err, "", "a client may read its tenant's history");
     // `acme-orders` belongs to another owner, and `acme-nobody` does not exist. The client gets the same answer for both.
     let theirs = run(&["get", "tenant", "acme-orders"]).await.exits(3);
     let nobodys = run(&["get", "tenant", "acme-nobody"]).await.exits(3);

@@ -127,15 +127,22 @@ export const isAsleep = ({ status }) => status?.phase === "PHASE_RUNNING" && !!s
 export const toneOfTrouble = ({ kind }) => (["KIND_WAITS", "KIND_WARNING", "KIND_HELD_BACK"].includes(kind) ? "warn" : "bad");
 
 /** @param {T.Tenant} tenant */
+function wordOfOlderService(tenant) {
+  const phase = tenant.status?.phase ?? "PHASE_UNSPECIFIED";
+  if (isHibernated(tenant) && phase === "PHASE_RUNNING") return "Stopping";
+  if (isHibernated(tenant) && phase === "PHASE_PLACED") return tenant.status?.trouble?.kind === "KIND_WAITS" ? "Stopping" : "Hibernated";
+  return isAsleep(tenant) ? "Asleep" : label(phase, "PHASE_");
+}
+
+/** @param {T.Tenant} tenant */
 export function tenantBadges(tenant) {
   const { status } = tenant;
   if (!status) return false;
-  const { phase, trouble } = status;
-  const isStopping = phase === "PHASE_RUNNING" || trouble?.kind === "KIND_WAITS";
-  const rests = isHibernated(tenant) && (phase === "PHASE_RUNNING" || phase === "PHASE_PLACED");
-  const state = isAsleep(tenant) ? badge("Asleep", "quiet") : badge(label(phase, "PHASE_"), TONES[phase] ?? "quiet");
+  const { phase, state, trouble } = status;
+  const isKnown = state !== "TENANT_STATE_UNSPECIFIED";
+  const word = isKnown ? label(state, "TENANT_STATE_") : wordOfOlderService(tenant);
   return [
-    rests ? badge(isStopping ? "Stopping" : "Hibernated", "quiet") : state,
+    badge(word, word === label(phase, "PHASE_") ? (TONES[phase] ?? "quiet") : "quiet"),
     status.spare && !status.spare.taken && badge("Spare", "quiet"),
     status.move && badge(status.move.stage === "MIGRATION_STAGE_SOAK" ? "Moved" : "Moving", "busy"),
     trouble && badge(label(trouble.kind, "KIND_"), toneOfTrouble(trouble)),
