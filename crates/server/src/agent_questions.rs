@@ -18,7 +18,7 @@ use tokio::sync::{mpsc, oneshot};
 
 /// How long an agent may take to answer. The agent sends the objects of a tenant to the API server of its cluster, as dry runs.
 pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
-/// The places in an agent's stream that only diffs, checks of moves and lists of backups may take.
+/// The places in an agent's stream that only diffs and checks of moves may take.
 const RESERVED_PLACES: usize = 8;
 /// The most unanswered questions about addresses for one agent, and the most about outputs. The agent answers as many at a time.
 const MAX_LOOKUPS: usize = 16;
@@ -88,7 +88,8 @@ impl AgentQuestions {
             let (call, slots) = (asked.map(discriminant), if matches!(asked, Some(Call::Logs(_))) { MAX_LOG_READS } else { MAX_LOOKUPS });
             let taken = || inner.unanswered.values().filter(|other| other.cluster == cluster && other.call == call).count();
             // A dropped question frees its slot, but not its place in a stream that the agent reads slowly.
-            if call.is_some() && (taken() >= slots || stream.capacity() <= RESERVED_PLACES) {
+            let lacks_place = (call.is_some() || question.list_backups) && stream.capacity() <= RESERVED_PLACES;
+            if lacks_place || call.is_some() && taken() >= slots {
                 return Err(QuestionError::Busy);
             }
             stream.try_send(question).map_err(|_| QuestionError::Busy)?;

@@ -152,7 +152,10 @@ pub struct Engine<I: Interpreter> {
     kept_intent: KeptIntent,
     forgotten: JoinSet<()>,
     reporter: Reporter,
-    questions: Questions,
+    /// Each kind of question has its own slots, so that clients' waits and listings cannot keep a move from being checked.
+    diffs: Questions,
+    move_checks: Questions,
+    listings: Questions,
     instance_questions: InstanceQuestions,
     wake_up: WakeUp,
     next_round: NextRound,
@@ -198,7 +201,9 @@ impl<I: Interpreter> Engine<I> {
             kept_intent: KeptIntent::new(),
             forgotten: JoinSet::new(),
             reporter: Reporter::new(),
-            questions: Questions::default(),
+            diffs: Questions::default(),
+            move_checks: Questions::default(),
+            listings: Questions::default(),
             instance_questions: InstanceQuestions::new(),
             wake_up: WakeUp::default(),
             next_round: NextRound { not_before: now, is_needed: true, observe_all_at: now + OBSERVE_ALL_EVERY },
@@ -270,11 +275,12 @@ impl<I: Interpreter> Engine<I> {
             ServiceEvent::DiffRequested(question, answers) if question.list_backups => {
                 let listed =
                     backups::list(self.interpreter.clone(), self.intent.key().cloned(), question.tenant.clone().unwrap_or_default());
-                self.questions.spawn(&self.interpreter, question.id, listed, answers);
+                self.listings.spawn(&self.interpreter, question.id, listed, answers);
             }
             ServiceEvent::DiffRequested(question, answers) => {
                 let tenant = self.intent.render_question(&question);
-                self.questions.answer(&self.interpreter, *question, tenant, answers);
+                let questions = if question.check_move { &mut self.move_checks } else { &mut self.diffs };
+                questions.answer(&self.interpreter, *question, tenant, answers);
             }
         }
     }

@@ -12,7 +12,7 @@ use super::move_check;
 use crate::diff;
 use crate::interpreter::{DesiredTenant, Failed, Interpreter};
 
-/// How many questions are answered at a time. Each question needs several requests to the API server for every object of a tenant.
+/// How many questions of one kind are answered at a time. Each question needs several requests to the API server for every object of a tenant.
 const MAX_QUESTIONS: usize = 4;
 /// Time limit for an answer. The placement service waits a little longer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
