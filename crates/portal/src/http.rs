@@ -101,9 +101,14 @@ impl Site {
         }
         let missing =
             || ApiError::new(Code::Unauthenticated, "NO_TOKEN", "send the header `Authorization: Bearer SECRET` with a token's secret");
-        let session = self.tokens.find(bearer(&head.headers).ok_or_else(missing)?).await.map_err(ApiError::from)?;
+        let secret = bearer(&head.headers).ok_or_else(missing)?;
+        let session = self.tokens.find(secret, false).await.map_err(ApiError::from)?;
         let permit = session.admit()?;
         let body = upload.read().await?;
+        // The service knows a token by its name. A secret that was just replaced under that name could create tokens for its successor.
+        if method.descriptor.parent_service().name() == "TokenService" {
+            self.tokens.find(secret, true).await.map_err(ApiError::from)?;
+        }
         let forwarded = self.is_behind_entry.then(|| last_hop(&head.headers)).flatten();
         let address = forwarded.unwrap_or_else(|| SocketAddr::new(peer.ip().to_canonical(), peer.port()).to_string());
         let address = address.parse().expect("an address is ASCII");

@@ -70,12 +70,14 @@ impl Invalid {
 /// Reads a request. An empty body is a request without fields.
 pub(crate) fn read(kind: &MessageDescriptor, body: &[u8]) -> Result<DynamicMessage, ApiError> {
     let malformed = |problem: String| ApiError::new(Code::InvalidArgument, "MALFORMED_MESSAGE", problem);
+    let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
     let mut object = if body.trim_ascii().is_empty() {
         Map::new()
     } else {
         // The parser refuses 128 levels of nesting, which also limits the recursion below.
         match serde_json::from_slice(body).map_err(|error| malformed(format!("the body is not valid JSON: {error}")))? {
             Value::Object(object) => object,
+            value if is_empty_array(&value) => Map::new(),
             _ => return Err(malformed("the body must be a JSON object, as in {\"name\": \"acme\"}".to_owned())),
         }
     };
@@ -92,6 +94,9 @@ fn to_standard(kind: &MessageDescriptor, object: &mut Map<String, Value>) -> Res
     let mut texts = Vec::new();
     for (name, value) in object.iter_mut() {
         let Some(field) = field_named(kind, name) else { return Err(unknown(kind, name)) };
+        if is_empty_array(value) && (field.is_map() || is_json_text(&field) || !field.is_list() && inner_message(&field).is_some()) {
+            *value = Map::new().into();
+        }
         match value {
             Value::Null | Value::Object(_) if is_json_text(&field) => texts.push(field),
             _ if is_json_text(&field) => return Err(Invalid { path: name.clone(), problem: "must be a JSON object".to_owned() }),
@@ -109,6 +114,11 @@ fn to_standard(kind: &MessageDescriptor, object: &mut Map<String, Value>) -> Res
         }
     }
     Ok(())
+}
+
+/// PHP writes an empty object as `[]`.
+fn is_empty_array(value: &Value) -> bool {
+    value.as_array().is_some_and(Vec::is_empty)
 }
 
 fn unknown(kind: &MessageDescriptor, name: &str) -> Invalid {

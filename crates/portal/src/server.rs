@@ -79,7 +79,7 @@ impl Portal {
 
     /// Whether the portal accepts this secret now.
     pub async fn accepts(&self, secret: &str) -> bool {
-        self.site.tokens.find(secret).await.is_ok()
+        self.site.tokens.find(secret, false).await.is_ok()
     }
 
     /// Stops listening, and lets calls finish. Waits and streams end with `UNAVAILABLE`.

@@ -57,10 +57,11 @@ impl Tokens {
     }
 
     /// The token with this secret. An unknown secret is refused only by a list that is newer than the request, so a new token works at once.
-    pub(crate) async fn find(&self, secret: &str) -> Result<Arc<Session>, End> {
+    /// With `needs_new_list`, a known secret waits for such a list too.
+    pub(crate) async fn find(&self, secret: &str, needs_new_list: bool) -> Result<Arc<Session>, End> {
         let digest = token_digest(secret);
         let known = || self.lock().get(&digest[..]).filter(|session| !session.has_expired()).cloned();
-        if let Some(session) = known().filter(|_| self.is_in_touch()) {
+        if let Some(session) = known().filter(|_| self.is_in_touch() && !needs_new_list) {
             return Ok(session);
         }
         let (arrived, mut lists) = (Instant::now(), self.asked.subscribe());

@@ -35,6 +35,18 @@ async fn a_revocation_ends_the_waits_and_streams_of_its_token_only() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_secret_that_was_just_replaced_creates_no_token() {
+    let world = World::start(1).await;
+    let old = world.caller("shop", "acme").await;
+    old.call("ListTenants", &json!({})).await;
+    let revoke = v1::RevokeTokenRequest { request_id: request_id(), name: "shop".into(), dry_run: false };
+    send!(world.admin, "revoke", token, revoke_token, revoke).expect("revoked");
+    world.caller("shop", "acme").await;
+    old.post("CreateToken", &json!({"name": "child", "role": "client", "owners": ["acme"]})).await.ends_with(401, "BAD_TOKEN").await;
+    world.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_expiry_ends_a_stream() {
     let world = World::start(1).await;
     let caller = world.caller_for("shop", "acme", Some(prost_types::Duration { seconds: 2, nanos: 0 })).await;

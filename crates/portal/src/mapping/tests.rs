@@ -43,7 +43,7 @@ fn a_refusal_names_the_innermost_field() {
         (json!({"spec": {"sleepAfter": "5m"}}), "spec.sleepAfter"),
         (json!({"spec": {"desired": "asleep"}}), "spec.desired"),
         (json!({"spec": {"constraints": {"company": [{"owner": "a", "tenant": "b"}]}}}), "spec.constraints.company[0].tenant"),
-        (json!({"spec": []}), "spec"),
+        (json!({"spec": [1]}), "spec"),
     ] {
         assert_eq!(refused_field(&body), field);
     }
@@ -141,4 +141,13 @@ proptest! {
             prop_assert_eq!(to_value(&read(&kind, &line).unwrap()).unwrap(), to_value(&message).unwrap(), "{}", kind.name());
         }
     }
+}
+
+#[test]
+fn a_byte_order_mark_and_the_empty_objects_of_php_are_read() {
+    let from = |text: &str| read(&update(), text.as_bytes());
+    let expected = from(r#"{"spec": {"constraints": {}}}"#).unwrap();
+    assert_eq!(from("\u{feff}{\"spec\": {\"values\": [], \"constraints\": []}}").unwrap(), expected);
+    assert_eq!(from("[]").unwrap(), from("").unwrap());
+    assert!(from(r#"{"spec": {"labels": []}}"#).is_ok() && from(r#"{"spec": {"labels": [1]}}"#).is_err());
 }
