@@ -12,6 +12,8 @@ pub struct ConnectionInfo {
     pub caller: Result<Arc<Caller>, IdentityError>,
     /// The address of the client.
     pub remote: SocketAddr,
+    /// When the certificate expires, in seconds since 1970.
+    pub not_after_unix_s: i64,
 }
 
 /// The caller of a request.

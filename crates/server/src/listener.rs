@@ -288,7 +288,7 @@ impl Handshakes {
             newest.check(&chain).map_err(io::Error::other)?;
         }
         let ended = Box::pin(end.cancelled_owned());
-        Ok(Connection { stream, info: ConnectionInfo { caller, remote }, ended, yielded: false, _guard: guard })
+        Ok(Connection { stream, info: ConnectionInfo { caller, remote, not_after_unix_s }, ended, yielded: false, _guard: guard })
     }
 
     /// A permit for a connection without a certificate. Cancels `end` after [`ANONYMOUS_LIFE`].

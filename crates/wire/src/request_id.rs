@@ -1,9 +1,10 @@
 //! Request ids, which are UUIDv7s or callers' own keys, and the fingerprint that distinguishes a retry from another request with the same id.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use prost::Message;
-use roadstead_core::model::{RequestId, Retry};
+use roadstead_core::model::{Owner, RequestId, Retry};
 use uuid::{Uuid, Variant, Version};
 
 use crate::check::{At, Check, excerpt};
@@ -12,8 +13,8 @@ use crate::policy::MAX_WINDOW;
 /// The maximum length of a caller's own key.
 const MAX_KEY_LEN: usize = 128;
 
-/// The retry identity of a request. If the caller sent no id, a new id is generated.
-pub fn retry(check: &mut Check, at: At<'_>, id: &str, fingerprint: u64) -> Option<Retry> {
+/// The retry identity of a request. If the caller sent no id, a new id is generated. `owners` are those that the caller is limited to.
+pub fn retry(check: &mut Check, at: At<'_>, id: &str, owners: &[Owner], fingerprint: u64) -> Option<Retry> {
     if id.is_empty() {
         return Some(Retry { id: RequestId(Uuid::now_v7().as_u128()), fingerprint });
     }
@@ -23,16 +24,31 @@ pub fn retry(check: &mut Check, at: At<'_>, id: &str, fingerprint: u64) -> Optio
         }
         Some(id) => Some(Retry { id, fingerprint }),
         None if id.len() <= MAX_KEY_LEN && id.bytes().all(|byte| matches!(byte, b' '..=b'~')) => {
-            Some(Retry { id: of_key(id), fingerprint })
+            Some(Retry { id: of_key(id, owners), fingerprint })
         }
         None => check
             .refuse(at, format_args!("{:?} is neither a UUID nor a key of at most {MAX_KEY_LEN} printable ASCII characters", excerpt(id))),
     }
 }
 
+/// The identity of a further attempt that a replica makes for a request. It keeps the time and the kind of the id, and never changes.
+#[must_use]
+pub fn of_attempt(first: Retry, attempt: u8) -> Retry {
+    // Callers' ids may count upwards, so the lowest 56 bits change by a large odd factor.
+    let change = u64::from(attempt).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 8;
+    Retry { id: RequestId(first.id.0 ^ u128::from(change)), ..first }
+}
+
 /// The id for a caller's own key. Replicas store it, so the hash never changes.
-fn of_key(key: &str) -> RequestId {
-    let hash = blake3::hash(key.as_bytes());
+///
+/// Another owner's token may get the name of a revoked one, and then has the same principal. So the owners are part of the id.
+fn of_key(key: &str, owners: &[Owner]) -> RequestId {
+    let mut hasher = blake3::Hasher::new();
+    hasher.update(key.as_bytes());
+    for owner in BTreeSet::from_iter(owners) {
+        hasher.update(&[0]).update(owner.as_str().as_bytes());
+    }
+    let hash = hasher.finalize();
     RequestId::of_key(u128::from_le_bytes(*hash.as_bytes().first_chunk().expect("a hash has 32 bytes")))
 }
 
@@ -69,11 +85,13 @@ mod tests {
 
     #[test]
     fn every_id_but_a_canonical_uuid_v7_is_a_key() {
-        let is_key = |text: &str| retry(&mut Check::default(), At::Top("request_id"), text, 0).map(|retry| retry.id.is_key());
+        let is_key = |text: &str| retry(&mut Check::default(), At::Top("request_id"), text, &[], 0).map(|retry| retry.id.is_key());
         let good = Uuid::now_v7().to_string();
         assert_eq!([good.as_str(), ""].map(is_key), [Some(false); 2]);
         assert_eq!(["x".repeat(MAX_KEY_LEN + 1).as_str(), "a\nb", "é"].map(is_key), [None; 3]);
-        assert_ne!(of_key("order 1"), of_key("order 2"));
+        let [acme, bolt] = ["acme", "bolt"].map(|owner| [Owner::new(owner).unwrap()]);
+        assert_ne!(of_key("order 1", &acme), of_key("order 2", &acme));
+        assert_ne!(of_key("order 1", &acme), of_key("order 1", &bolt));
         let v4 = Uuid::new_v4().to_string();
         for key in [good.to_uppercase(), good.replace('-', ""), format!("{{{good}}}"), v4, Uuid::nil().to_string(), "x".repeat(MAX_KEY_LEN)]
         {

@@ -1,7 +1,13 @@
 //! The state of a tenant in one word. The service sends it, and clients of older services compute it here.
 
+use std::time::Duration;
+
 use roadstead_api::v1::trouble::Kind;
 use roadstead_api::v1::{self, Desired, MigrationStage, Phase, TenantState};
+
+/// A changed tenant counts as ready after it has run without trouble for this time. An agent reports after 5 s that a tenant is not ready,
+/// and the report arrives within 2 s.
+pub const SETTLE_TIME: Duration = Duration::from_secs(8);
 
 /// The state that the service has sent, or else the state that follows from the other fields.
 #[must_use]

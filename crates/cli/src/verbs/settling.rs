@@ -10,6 +10,7 @@ use roadstead_api::v1::verdict::Reason;
 use roadstead_client::{Client, send};
 use roadstead_controllers::join::needs::parsed;
 use roadstead_documents::tenant::ClassRef;
+pub(super) use roadstead_wire::tenant_state::SETTLE_TIME;
 use tokio::time::Instant;
 
 use super::waiting::Waiting;
@@ -29,9 +30,6 @@ const ASK_EVERY: Duration = Duration::from_secs(1);
 const NAMES_IN_A_WAIT: usize = 1000;
 /// Number of concurrent requests to agents. An agent answers at most this number of requests at a time.
 const ASKED_AT_A_TIME: usize = 4;
-/// A changed tenant counts as ready after it has run without trouble for this time. An agent reports after 5 s that a tenant is not ready,
-/// and the report arrives within 2 s.
-pub(super) const SETTLE_TIME: Duration = Duration::from_secs(8);
 /// How long a change may be unknown to an agent whose cluster does not count as silent yet, with the default policy.
 const UNSEEN_FOR: Duration = Duration::from_secs(75);
 /// Why a tenant's status proves nothing after a restore.
@@ -260,13 +258,14 @@ async fn until_steady(client: &Client, mut open: BTreeMap<String, Option<Instant
         let (is_late, mut why) = (waiting.is_over(), Vec::new());
         open.retain(|name, _| verdicts.get(name).is_none_or(|verdict| verdict.result() != v1::verdict::Result::Reached));
         // Some failures may pass, so only the time limit and those in `check_state` end the wait.
-        for (name, tenant) in read_tenants(client, &open.keys().cloned().collect()).await? {
+        let (settled, tenants) = settled_before(&open, read_tenants(client, &open.keys().cloned().collect())).await;
+        for (name, tenant) in tenants? {
             match (check_state(&name, tenant.as_ref()), verdicts.get(&name).filter(|verdict| verdict.reason() != Reason::Settling)) {
                 (Err(unmet), _) => {
                     why.push(unmet.into_reason(&name)?);
                     open.insert(name, None);
                 }
-                (Ok(()), _) if tenant.as_ref().is_some_and(should_stop) => drop(open.remove(&name)),
+                (Ok(()), _) if settled.contains(&name) || tenant.as_ref().is_some_and(should_stop) => drop(open.remove(&name)),
                 (Ok(()), _) if is_late && open[&name].is_some() => {
                     warn_of_short_trial(&name);
                     open.remove(&name);

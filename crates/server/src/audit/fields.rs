@@ -15,7 +15,10 @@ use serde_json::Value;
 /// The texts of requests that a line shows.
 const TEXTS: [&str; 11] = ["request_id", "name", "tenant", "original", "cluster", "to", "pool", "class", "version", "owner", "role"];
 /// The messages within requests whose fields count too.
-const PARTS: [&str; 7] = ["place", "spec", "cluster", "pool", "class", "store", "window"];
+const PARTS: [&str; 8] = ["place", "spec", "update_mask", "cluster", "pool", "class", "store", "window"];
+/// The lists that a line shows: the owners of a new token, and the paths of an update's mask.
+const LISTS: [&str; 2] = ["owners", "paths"];
+const MAX_ITEMS: usize = 16;
 /// The most characters of a text. Valid names and request ids are not longer.
 const MAX_TEXT: usize = 128;
 
@@ -25,6 +28,7 @@ pub(super) type Shown<'s> = BTreeMap<&'s str, Value>;
 #[derive(Debug)]
 enum Use {
     Text,
+    Texts,
     Switch,
     Number,
     Choice(EnumDescriptor),
@@ -40,6 +44,7 @@ impl Shape {
     pub(super) fn of_request(message: &MessageDescriptor) -> Self {
         Self::of(message, |field| match field.kind() {
             Kind::String if TEXTS.contains(&field.name()) => Some(Use::Text),
+            Kind::String if LISTS.contains(&field.name()) => Some(Use::Texts),
             Kind::Bool => Some(Use::Switch),
             Kind::Uint64 if field.name() == "sequence" => Some(Use::Number),
             Kind::Enum(values) => Some(Use::Choice(values)),
@@ -61,7 +66,7 @@ impl Shape {
     }
 
     fn of(message: &MessageDescriptor, use_of: impl Fn(&FieldDescriptor) -> Option<Use>) -> Self {
-        let single = message.fields().filter(|field| !field.is_list() && !field.is_map());
+        let single = message.fields().filter(|field| !field.is_list() && !field.is_map() || LISTS.contains(&field.name()));
         Self(single.filter_map(|field| Some((field.number(), (field.json_name().to_owned(), use_of(&field)?)))).collect())
     }
 
@@ -84,8 +89,18 @@ impl Shape {
             let integer = decode_varint(&mut message).ok()?;
             let bytes = if kind == WireType::Varint { &[] } else { message.get(..usize::try_from(integer).ok()?)? };
             message.advance(bytes.len());
+            let text = || Value::from(String::from_utf8_lossy(bytes).chars().take(MAX_TEXT).collect::<String>());
             let value = match used {
-                Use::Text => String::from_utf8_lossy(bytes).chars().take(MAX_TEXT).collect::<String>().into(),
+                Use::Text => text(),
+                Use::Texts => shown
+                    .get(name.as_str())
+                    .and_then(Value::as_array)
+                    .into_iter()
+                    .flatten()
+                    .cloned()
+                    .chain([text()])
+                    .take(MAX_ITEMS)
+                    .collect(),
                 Use::Switch => (integer != 0).into(),
                 Use::Number => integer.into(),
                 // Decoders cut an enum's number to 32 bits.

@@ -8,7 +8,7 @@ use roadstead_core::model::backup::{BackupCommand, Point};
 use roadstead_core::model::{Ask, Name, Retry, Tenant};
 use roadstead_core::rules::backup::{Counted, gaps, oldest};
 use roadstead_core::state::State;
-use roadstead_wire::backup::{check_date, password, point, put_store, wall_time, wire_store};
+use roadstead_wire::backup::{check_date, password, point, put_store, wall_time, wire_point, wire_store};
 use roadstead_wire::check::{At, Check};
 use roadstead_wire::clone::new_tenant;
 use roadstead_wire::errors::ApiError;
@@ -22,8 +22,7 @@ use super::class_checks::{check_values, lost_protection, why_values_differ};
 use super::context::Context;
 use super::dry_run::commit_or_try;
 use super::new_tenants;
-use super::owners::check_own;
-use super::restore_choice::{Now, check_for_client, newest, no_backup};
+use super::restore_choice::{Now, check_for_client, check_not_erased, newest, no_backup};
 use crate::auth::Access;
 
 const TENANT: At<'_> = At::Top("tenant");
@@ -59,27 +58,15 @@ impl Backups {
         Ok(listed)
     }
 
-    /// The backup that a restore takes. A retry passes no check again, because its first attempt may have changed what is checked.
-    async fn choose(
-        &self,
-        call: &ChangeCall<v1::RestoreTenantRequest>,
-        retry: &Retry,
-        name: &Name,
-        named: Option<Point>,
-    ) -> Result<Point, ApiError> {
+    /// The backup that a restore takes.
+    async fn choose(&self, call: &ChangeCall<v1::RestoreTenantRequest>, name: &Name, named: Option<Point>) -> Result<Point, ApiError> {
         let (access, state) = (&call.access, self.context.state(true).await?);
-        if let Some(named) = named.clone().filter(|_| !access.is_client()) {
-            return Ok(named);
-        }
         if access.is_client() && call.message.i_know {
             return Err(
                 access.denied("ROLE_NOT_ALLOWED", "only operators may overwrite data that cannot be saved: leave out `i_know`".to_owned())
             );
         }
         let tenant = access.find_tenant(&state, name)?;
-        if !call.message.dry_run && state.answered(&access.caller().principal, retry).is_some() {
-            return named.or_else(|| newest(&state, &tenant, &[])).ok_or_else(|| no_backup(&tenant));
-        }
         let listed = match self.list(&state, &tenant).await {
             Err(_) if !access.is_client() => Vec::new(),
             listed => listed?.backups.iter().filter_map(|it| point(&mut Check::default(), BACKUP, it)).collect(),
@@ -139,7 +126,10 @@ impl BackupService for Backups {
     async fn create_backup(&self, request: Request<v1::CreateBackupRequest>) -> Result<Response<v1::CreateBackupResponse>, Status> {
         let call = ChangeCall::receive(request)?;
         let (retry, name) = call.check(|check, it| check.name(TENANT, &it.tenant))?;
-        check_own(&self.context, &call.access, &name).await?;
+        if call.access.is_client() {
+            let state = self.context.state(true).await?;
+            check_not_erased(&state, &call.access, &call.access.find_tenant(&state, &name)?)?;
+        }
         let checked = (retry, ask(BackupCommand::Request(name)));
         Ok(Response::new(v1::CreateBackupResponse { revision: self.change(&call.access, checked, call.message.dry_run).await? }))
     }
@@ -155,7 +145,23 @@ impl BackupService for Backups {
         let call = ChangeCall::receive(request)?;
         let (retry, (name, named)) =
             call.check(|check, it| check.name(TENANT, &it.tenant).zip(check.optional(BACKUP, it.backup.as_ref(), point)))?;
-        let point = self.choose(&call, &retry, &name, named).await?;
+        let point = match named.clone().filter(|_| !call.access.is_client()) {
+            Some(named) => named,
+            None => {
+                // The first attempt has changed what the choice depends on, so a retry must not be chosen and checked again.
+                if let Some(first) = self.context.earlier_answer(&call.access, &retry).await?.filter(|_| !call.message.dry_run) {
+                    let (revision, state) = (first?, self.context.state(true).await?);
+                    let restore = call.access.find_tenant(&state, &name).ok().and_then(|it| state.backups_of(it.id)?.restore.as_ref());
+                    let backup = restore.filter(|it| it.id <= revision).map(|it| wire_point(&it.point));
+                    return Ok(Response::new(v1::RestoreTenantResponse {
+                        revision: Some(wire_revision(revision)),
+                        warnings: Vec::new(),
+                        backup,
+                    }));
+                }
+                self.choose(&call, &name, named).await?
+            }
+        };
         let state = self.context.state(true).await?;
         let tenant =
             call.access.find_tenant(&state, &name).ok().filter(|it| state.restore_of(it.id).is_none_or(|open| open.point != point));
@@ -167,8 +173,9 @@ impl BackupService for Backups {
         }
         let warnings = Vec::from_iter(tenant.and_then(|tenant| lost_protection(&state, &tenant.spec, &point)));
         let restore = if call.message.i_know { BackupCommand::ForceRestore } else { BackupCommand::Restore };
-        let checked = (retry, ask(restore(name, point)));
-        Ok(Response::new(v1::RestoreTenantResponse { revision: self.change(&call.access, checked, call.message.dry_run).await?, warnings }))
+        let (backup, checked) = (Some(wire_point(&point)), (retry, ask(restore(name, point))));
+        let revision = self.change(&call.access, checked, call.message.dry_run).await?;
+        Ok(Response::new(v1::RestoreTenantResponse { revision, warnings, backup }))
     }
 
     async fn abort_restore(&self, request: Request<v1::AbortRestoreRequest>) -> Result<Response<v1::AbortRestoreResponse>, Status> {

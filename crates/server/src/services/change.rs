@@ -5,13 +5,17 @@
 
 use prost::Message;
 use roadstead_api::v1;
-use roadstead_core::model::Retry;
+use roadstead_core::model::{Outcome, Retry};
+use roadstead_core::state::State;
 use roadstead_wire::check::{At, Check};
 use roadstead_wire::errors::ApiError;
 use roadstead_wire::request_id;
 use tonic::{Request, Status};
 
 use crate::auth::Access;
+
+/// In each round of simultaneous changes of one tenant, one succeeds.
+const MAX_ATTEMPTS: u8 = 16;
 
 /// A message that changes something and therefore carries a request id.
 pub(super) trait ChangeMessage: Message {
@@ -91,6 +95,8 @@ pub(super) struct ChangeCall<M> {
     pub(super) message: M,
     request_id: String,
     fingerprint: u64,
+    /// The number of conflicts that [`Self::tries_again`] has passed.
+    attempt: u8,
 }
 
 impl<M: ChangeMessage> ChangeCall<M> {
@@ -105,7 +111,7 @@ impl<M: ChangeMessage> ChangeCall<M> {
     pub(super) fn new(access: Access, mut message: M) -> Self {
         let request_id = message.take_request_id();
         let fingerprint = request_id::fingerprint(M::RPC, &message);
-        Self { access, message, request_id, fingerprint }
+        Self { access, message, request_id, fingerprint, attempt: 0 }
     }
 
     /// Checks the request id, then the fields that `read` takes from the message. A call without a request id gets a new request id.
@@ -114,9 +120,29 @@ impl<M: ChangeMessage> ChangeCall<M> {
     /// `INVALID_ARGUMENT` with all violations together.
     pub(super) fn check<'m, T>(&'m self, read: impl FnOnce(&mut Check, &'m M) -> Option<T>) -> Result<(Retry, T), ApiError> {
         Check::all(|check| {
-            let retry = request_id::retry(check, At::Top("request_id"), &self.request_id, self.fingerprint);
+            let retry = request_id::retry(
+                check,
+                At::Top("request_id"),
+                &self.request_id,
+                self.access.only_owners().unwrap_or_default(),
+                self.fingerprint,
+            );
             retry.zip(read(check, &self.message))
         })
+    }
+
+    /// The identity for a change that this replica bases on `state`, and tries again if the object changes before the commit. The service may
+    /// remember a conflict as the answer to an id, so each attempt has its own id. A caller's retry gets the id that has succeeded.
+    pub(super) fn attempt_on(&self, state: &State, first: Retry) -> Retry {
+        let has_succeeded = |retry: &Retry| matches!(state.answered(&self.access.caller().principal, retry), Some(Outcome::Done(_)));
+        let succeeded = (0..MAX_ATTEMPTS).map(|attempt| request_id::of_attempt(first, attempt)).find(has_succeeded);
+        succeeded.unwrap_or_else(|| request_id::of_attempt(first, self.attempt))
+    }
+
+    /// Whether another [attempt](Self::attempt_on) follows this answer.
+    pub(super) fn tries_again<T>(&mut self, answer: &Result<T, ApiError>) -> bool {
+        self.attempt += 1;
+        answer.as_ref().is_err_and(|error| error.reason() == "REVISION_CONFLICT") && self.attempt < MAX_ATTEMPTS
     }
 }
 

@@ -177,6 +177,19 @@ impl Context {
         }
     }
 
+    /// The answer that an earlier attempt of a request has got; `None` if there was no earlier attempt.
+    ///
+    /// # Errors
+    /// `UNAVAILABLE`.
+    pub(super) async fn earlier_answer(&self, access: &Access, retry: &Retry) -> Result<Option<Result<Revision, ApiError>>, ApiError> {
+        let state = self.state(true).await?;
+        Ok(match state.answered(&access.caller().principal, retry) {
+            Some(Outcome::Done(done)) => Some(Ok(self.revision_of(&done, state.revision()).await)),
+            Some(Outcome::Rejected(rejection)) => Some(Err(self.rejection_error(&rejection).await)),
+            None => None,
+        })
+    }
+
     /// The revision at which a tenant was created; `None` if the tenant no longer exists.
     async fn created(&self, id: TenantId) -> Option<Revision> {
         let newest = self.state(false).await.ok()?;

@@ -54,6 +54,10 @@ pub(super) fn prepare(state: &State, request: &v1::CloneTenantRequest, new: &mut
             is_clone && new.spec.deny_egress && parsed.as_ref().is_some_and(Class::has_operator_and_egress),
             "the clone has no egress: if its operator's pods call the API server, it starts only with `--egress`, or with `denyEgress: false`",
         ),
+        (
+            is_clone && state.tenant(&request.original).is_some_and(|original| original.spec.owner != new.spec.owner),
+            "the clone has another owner, and gets the original's data and secrets",
+        ),
         (is_renamed && uses("tenant.name"), "its class uses `tenant.name`, which changes: data that is named by it is not found"),
         (!keeps_uid && uses("tenant.uid"), "its class uses `tenant.uid`, which changes: data that is named by it is not found"),
         (

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use roadstead_core::model::taken_hostname;
-use roadstead_core::model::{AffinityTarget, AffinityTerm, FeatureLevel, Name, TenantSpec};
+use roadstead_core::model::{AffinityTarget, AffinityTerm, FeatureLevel, TenantSpec};
 use roadstead_core::rules::hostnames::is_wildcard;
 use roadstead_core::state::State;
 use roadstead_wire::errors::ApiError;
@@ -29,17 +29,6 @@ pub(super) async fn confine(context: &Context, access: &Access, spec: &mut Tenan
         return Err(access.denied("WILDCARD_NOT_ALLOWED", message));
     }
     if names_tenants { confine_terms(&state, access, spec, stored.as_ref()) } else { Ok(()) }
-}
-
-/// Refuses a request for a tenant that a limited client may not see.
-///
-/// # Errors
-/// `NOT_FOUND`, or `UNAVAILABLE`.
-pub(super) async fn check_own(context: &Context, access: &Access, name: &Name) -> Result<(), ApiError> {
-    if access.only_owners().is_some() {
-        access.find_tenant(&*context.state(true).await?, name)?;
-    }
-    Ok(())
 }
 
 fn names_any_tenant(term: &AffinityTerm) -> bool {

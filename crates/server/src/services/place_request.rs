@@ -1,10 +1,10 @@
 //! A checked `PlaceTenantRequest`, for `PlaceTenant` and for the stream `PlaceTenants`.
 
 use roadstead_api::v1;
+use roadstead_core::model::rollout::RolloutState;
 use roadstead_core::model::{Kind, Name, Retry, TenantSpec};
 use roadstead_core::rules::rollout::has_failed;
 use roadstead_core::state::State;
-use roadstead_wire::class::tenants_in;
 use roadstead_wire::errors::ApiError;
 use roadstead_wire::tenant;
 
@@ -40,9 +40,16 @@ impl PlaceRequest {
     }
 }
 
-/// The version that most tenants of a class have, or else the newest one. So a new version reaches new tenants only through a roll-out.
+/// The version that the last roll-out has completed, or else the newest one from before that roll-out. Only operators' commands decide it,
+/// so that one owner's tenants cannot choose a version for another's.
 fn current_version(state: &State, class: &str) -> Option<String> {
-    let usable = state.classes().filter(|it| it.name.as_str() == class && !state.is_retired(&it.name, &it.version));
-    let usable = usable.filter(|it| !has_failed(state, &it.name, &it.version));
-    usable.max_by_key(|it| (tenants_in(state, it), it.created)).map(|it| it.version.clone())
+    let all = state.classes().filter(|it| it.name.as_str() == class && !state.is_retired(&it.name, &it.version));
+    let usable = all.filter(|it| !has_failed(state, &it.name, &it.version));
+    let last = state.rollout_of(class).and_then(|rollout| Some((rollout, state.class(class, &rollout.version)?.created)));
+    let is_approved = |created| {
+        last.is_none_or(|(rollout, target)| {
+            created < target || created == target && rollout.state == RolloutState::Done && !rollout.is_undo
+        })
+    };
+    usable.filter(|it| is_approved(it.created)).max_by_key(|it| it.created).map(|it| it.version.clone())
 }

@@ -53,13 +53,23 @@ impl PlacementService for Placement {
     }
 
     async fn update_tenant(&self, request: Request<v1::UpdateTenantRequest>) -> Result<Response<v1::UpdateTenantResponse>, Status> {
-        let call = ChangeCall::receive(request)?;
-        let answer = tenant_changes::update(&self.context, &call).await;
-        Ok(Response::new(name_holder(&self.context, &call.access, answer).await?))
+        let mut call = ChangeCall::receive(request)?;
+        loop {
+            let answer = tenant_changes::update(&self.context, &call).await;
+            if call.message.expected_revision.is_some() || !call.tries_again(&answer) {
+                return Ok(Response::new(name_holder(&self.context, &call.access, answer).await?));
+            }
+        }
     }
 
     async fn release_tenant(&self, request: Request<v1::ReleaseTenantRequest>) -> Result<Response<v1::ReleaseTenantResponse>, Status> {
-        Ok(Response::new(tenant_changes::release(&self.context, &ChangeCall::receive(request)?).await?))
+        let mut call = ChangeCall::receive(request)?;
+        loop {
+            let answer = tenant_changes::release(&self.context, &call).await;
+            if call.message.expected_revision.is_some() || !call.tries_again(&answer) {
+                return Ok(Response::new(answer?));
+            }
+        }
     }
 
     async fn undelete_tenant(&self, request: Request<v1::UndeleteTenantRequest>) -> Result<Response<v1::UndeleteTenantResponse>, Status> {

@@ -1,4 +1,4 @@
-//! Which backup a restore takes if the caller names none, and which restores a client may ask for.
+//! Which backup a restore takes if the caller names none, and which backups and restores a client may ask for.
 
 use std::time::Duration;
 
@@ -46,6 +46,11 @@ pub(super) fn check_for_client(
     let point =
         listed.iter().find(|it| is_own && (it.revision, it.time) == (point.revision, point.time)).ok_or_else(|| no_backup(tenant))?;
     let (name, (class, version)) = (&tenant.spec.name, &point.class);
+    // A restore replaces the open one, which may be an operator's.
+    if state.restore_of(tenant.id).is_some_and(|open| open.point != *point) {
+        let message = format!("tenant {name} is being restored from another backup: wait until that has ended");
+        return Err(ApiError::new(Code::FailedPrecondition, "IN_USE", message));
+    }
     if has_failed(state, class, version) {
         return Err(access.denied("VERSION_FAILED", format!("the backup has {class}@{version}, which has failed: choose another backup")));
     }
@@ -58,6 +63,16 @@ pub(super) fn check_for_client(
         let message = format!("tenant {name} was restored {MAX_RESTORES} times within an hour: try again in {minutes} minutes");
         Err(ApiError::new(Code::ResourceExhausted, "TOO_MANY_RESTORES", message).retry_after(pause))
     })
+}
+
+/// A backup ends an erasure, which only operators order.
+pub(super) fn check_not_erased(state: &State, access: &Access, tenant: &Tenant) -> Result<(), ApiError> {
+    if state.backups_of(tenant.id).is_some_and(|it| it.extras.erasure.is_some()) {
+        let message =
+            format!("an operator has ordered to erase the backups of tenant {}: only an operator may back it up", tenant.spec.name);
+        return Err(access.denied("ROLE_NOT_ALLOWED", message));
+    }
+    Ok(())
 }
 
 pub(super) fn no_backup(tenant: &Tenant) -> ApiError {

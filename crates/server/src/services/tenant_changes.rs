@@ -1,19 +1,18 @@
 //! The calls of `PlacementService` that change a tenant: place, update, release, undelete and adopt.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use roadstead_api::v1;
 use roadstead_api::v1::control_adoption_request::Action;
 use roadstead_api::v1::place_tenants_response::Acknowledgement;
-use roadstead_core::model::{AdoptionControl, Ask, Done, Kind, Name, Outcome, Retry, Revision, ShardId, TenantSpec};
+use roadstead_core::model::{AdoptionControl, Ask, Done, Kind, Name, Retry, Revision, ShardId, TenantSpec};
 use roadstead_core::rules::rollout::wakes_failed_version;
 use roadstead_core::state::State;
 use roadstead_wire::check::{At, Check};
 use roadstead_wire::errors::{ApiError, RETRY_SOON};
 use roadstead_wire::tenant;
 use roadstead_wire::tenant_state::with_state;
-use roadstead_wire::values::{cluster_names, refused, wire_revision};
+use roadstead_wire::values::{cluster_names, wire_revision};
 use tonic::Code;
 use tracing::info;
 
@@ -22,7 +21,7 @@ use super::class_checks::check_values;
 use super::context::Context;
 use super::dry_run::{commit_or_try, try_request};
 use super::new_tenants::check_shared_uid;
-use super::owners::{check_own, confine};
+use super::owners::confine;
 use super::place_request::PlaceRequest;
 use super::place_stream::acknowledgement;
 use super::rollout::with_override;
@@ -66,11 +65,12 @@ pub(super) async fn update(context: &Context, call: &ChangeCall<v1::UpdateTenant
         Some((expected?, name?, spec?))
     })?;
     let needs_current = !paths.is_empty() || call.access.only_owners().is_some() || !call.access.may_add_wildcards(&wanted.hostnames);
-    let (mut spec, current) = if needs_current {
-        let (spec, changed) = merged_spec(context, &call.access, &name, wanted, paths).await?;
-        (spec, Some(changed))
+    let (mut spec, current, retry) = if needs_current {
+        let state = context.state(true).await?;
+        let (spec, changed) = merged_spec(&state, &call.access, &name, wanted, paths)?;
+        (spec, Some(changed), call.attempt_on(&state, retry))
     } else {
-        (checked_spec(&name, wanted)?, None)
+        (checked_spec(&name, wanted)?, None, retry)
     };
     call.access.check_spec(&spec)?;
     confine(context, &call.access, &mut spec).await?;
@@ -98,7 +98,7 @@ pub(super) async fn update(context: &Context, call: &ChangeCall<v1::UpdateTenant
 
 pub(super) async fn release(context: &Context, call: &ChangeCall<v1::ReleaseTenantRequest>) -> Result<v1::ReleaseTenantResponse, ApiError> {
     let (access, message) = (&call.access, &call.message);
-    let (retry, (expected, name)) = call.check(|check, message| {
+    let (mut retry, (expected, name)) = call.check(|check, message| {
         let expected = check.expected_revision(message.expected_revision.as_ref());
         let name = check.name(At::Top("name"), &message.name);
         Some((expected?, name?))
@@ -106,13 +106,14 @@ pub(super) async fn release(context: &Context, call: &ChangeCall<v1::ReleaseTena
     let mut current = None;
     if access.only_owners().is_some() {
         let state = context.state(true).await?;
+        retry = call.attempt_on(&state, retry);
         match access.find_tenant(&state, &name) {
             Ok(tenant) => current = Some(tenant.changed),
             // If the first attempt has released the tenant, a retry finds no tenant. The retry is not submitted, because the answer could reveal
             // names of other owners' tenants.
             Err(not_found) if message.dry_run => return Err(not_found),
             Err(not_found) => {
-                let released = earlier_release(context, access, &state, &retry).await.ok_or(not_found)?;
+                let released = context.earlier_answer(access, &retry).await?.ok_or(not_found)?;
                 let revision = released.map_err(|error| with_conflict_hint(error, expected))?;
                 return Ok(v1::ReleaseTenantResponse { revision: Some(wire_revision(revision)) });
             }
@@ -134,7 +135,9 @@ pub(super) async fn undelete(
     call: &ChangeCall<v1::UndeleteTenantRequest>,
 ) -> Result<v1::UndeleteTenantResponse, ApiError> {
     let (retry, name) = call.check(|check, message| check.name(At::Top("name"), &message.name))?;
-    check_own(context, &call.access, &name).await?;
+    if call.access.only_owners().is_some() {
+        call.access.find_tenant(&*context.state(true).await?, &name)?;
+    }
     context.submit(&call.access.caller().principal, Some(retry), Ask::UndeleteTenant { name: name.clone() }).await?;
     Ok(v1::UndeleteTenantResponse { tenant: Some(current_tenant(context, &name).await?) })
 }
@@ -235,15 +238,14 @@ async fn current_tenant(context: &Context, name: &Name) -> Result<v1::Tenant, Ap
 }
 
 /// The tenant's spec after an update, and the revision that the update is based on.
-async fn merged_spec(
-    context: &Context,
+fn merged_spec(
+    state: &State,
     access: &Access,
     name: &Name,
     wanted: &v1::TenantSpec,
     paths: &[String],
 ) -> Result<(TenantSpec, Revision), ApiError> {
-    let state = context.state(true).await?;
-    let tenant = access.find_tenant(&state, name)?;
+    let tenant = access.find_tenant(state, name)?;
     if paths.is_empty() {
         return Ok((checked_spec(name, wanted)?, tenant.changed));
     }
@@ -254,16 +256,8 @@ fn checked_spec(name: &Name, wire: &v1::TenantSpec) -> Result<TenantSpec, ApiErr
     Check::all(|check| tenant::spec_at(check, At::Top("spec"), Some(name.clone()), wire))
 }
 
-/// The answer that an earlier attempt of this release got; `None` if there was no earlier attempt.
-async fn earlier_release(context: &Context, access: &Access, state: &Arc<State>, retry: &Retry) -> Option<Result<Revision, ApiError>> {
-    Some(match state.answered(&access.caller().principal, retry)? {
-        Outcome::Done(done) => Ok(context.revision_of(&done, state.revision()).await),
-        Outcome::Rejected(rejection) => Err(refused(state, &rejection)),
-    })
-}
-
 /// Adds a hint to a revision conflict if the caller expected no revision. In this case, the tenant has changed between this replica's read and the
-/// commit. The conflict is recorded as the answer to this request id, so only a request with a new id can succeed.
+/// commit in every attempt. The conflict may be recorded as the answer to this request id, so only a request with a new id can succeed.
 fn with_conflict_hint(error: ApiError, expected: Option<Revision>) -> ApiError {
     if expected.is_none() && error.reason() == "REVISION_CONFLICT" {
         return error.with("hint", "ask again with a new request id").retry_after(RETRY_SOON);

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use prost::Message;
 use roadstead_api::v1;
 use roadstead_core::decide::{WhatIf, explain_admission, headroom_to_keep};
+use roadstead_core::model::migration::AbortCause;
 use roadstead_core::model::{EventKind, Name, Owner, Phase, Tenant, TenantSpec, places};
 use roadstead_core::rules::migration::shown_trouble;
 use roadstead_core::rules::{name_refusing_rules, orphan_named, quota_reason};
@@ -115,8 +116,9 @@ pub(super) async fn events(
     let state = context.state(true).await?;
     let tenant = access.find_tenant(&state, &name)?;
     let (mut events, truncated) = state.events_of(tenant.id);
-    // The reason of a planned move may name tenants of other owners.
-    events.retain(|event| access.only_owners().is_none() || !matches!(event.kind, EventKind::MovePlanned { .. }));
+    let may_name_others =
+        |kind: &EventKind| matches!(kind, EventKind::MovePlanned { .. } | EventKind::RolledBack { cause: AbortCause::Companion(_), .. });
+    events.retain(|event| access.only_owners().is_none() || !may_name_others(&event.kind));
     let names = cluster_names(&state);
     Ok(v1::ListTenantEventsResponse { events: explain::wire_events(&events, &names), truncated })
 }

@@ -6,7 +6,7 @@ use roadstead_api::v1;
 use roadstead_api::v1::token_service_server::TokenService;
 use roadstead_core::model::join::Digest;
 use roadstead_core::model::token::{Rights, Token, TokenAction, TokenCaller, TokenChange, TokenCommand};
-use roadstead_core::model::{Ask, FeatureLevel, Name};
+use roadstead_core::model::{Ask, FeatureLevel, Name, Timestamp};
 use roadstead_wire::backup::wall_time;
 use roadstead_wire::check::{At, Check};
 use roadstead_wire::errors::ApiError;
@@ -19,6 +19,7 @@ use super::change::ChangeCall;
 use super::context::Context;
 use super::dry_run::{commit_or_try, try_request};
 use crate::auth::Access;
+use crate::identity::ConnectionInfo;
 
 pub(super) struct Tokens {
     pub(super) context: Arc<Context>,
@@ -27,7 +28,9 @@ pub(super) struct Tokens {
 #[tonic::async_trait]
 impl TokenService for Tokens {
     async fn create_token(&self, request: Request<v1::CreateTokenRequest>) -> Result<Response<v1::CreateTokenResponse>, Status> {
-        Ok(Response::new(create(&self.context, &ChangeCall::receive(request)?).await?))
+        let certificate_end = request.extensions().get::<ConnectionInfo>().and_then(|it| u64::try_from(it.not_after_unix_s).ok());
+        let certificate_end = Timestamp(certificate_end.unwrap_or_default().saturating_mul(1000));
+        Ok(Response::new(create(&self.context, &ChangeCall::receive(request)?, certificate_end).await?))
     }
 
     async fn list_tokens(&self, request: Request<v1::ListTokensRequest>) -> Result<Response<v1::ListTokensResponse>, Status> {
@@ -55,7 +58,11 @@ impl TokenService for Tokens {
     }
 }
 
-async fn create(context: &Context, call: &ChangeCall<v1::CreateTokenRequest>) -> Result<v1::CreateTokenResponse, ApiError> {
+async fn create(
+    context: &Context,
+    call: &ChangeCall<v1::CreateTokenRequest>,
+    certificate_end: Timestamp,
+) -> Result<v1::CreateTokenResponse, ApiError> {
     let (retry, (name, rights, valid_for, secret)) = call.check(|check, message| {
         let name = check.name(At::Top("name"), &message.name);
         let (rights, valid_for) = (token::rights(check, message), token::validity(check, message));
@@ -65,6 +72,8 @@ async fn create(context: &Context, call: &ChangeCall<v1::CreateTokenRequest>) ->
     let (access, now, digest) = (&call.access, wall_time(), Digest(token_digest(&secret)));
     let by = token_caller(access)?;
     check_rights(access, &by.rights, &rights)?;
+    // A token's certificate is short-lived, so the core limits the validity to that of the token itself.
+    let valid_for = if by.token.is_some() { valid_for } else { valid_for.min(certificate_end.since(now)) };
     context.check_level(FeatureLevel::BACKENDS, "token", true).await?;
     let ask = ask(TokenChange { name: name.clone(), by, now, action: TokenAction::Create { rights, digest, valid_for } });
     if call.message.dry_run {

@@ -202,6 +202,25 @@ async fn concurrent_masked_updates_do_not_overwrite_each_other() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn simultaneous_masked_updates_succeed_once_each_and_their_retries_change_nothing() {
+    let mut world = World::with_clusters(1, 1).await;
+    world.place("anvils", "acme").await;
+    let updates = Vec::from_iter((1..=8).map(|priority| v1::UpdateTenantRequest {
+        request_id: new_id(),
+        name: "anvils".into(),
+        spec: Some(v1::TenantSpec { priority, ..Default::default() }),
+        update_mask: Some(prost_types::FieldMask { paths: vec!["priority".to_owned()] }),
+        ..Default::default()
+    }));
+    let placement = world.placement.clone();
+    let send = async |update: &v1::UpdateTenantRequest| placement.clone().update_tenant(update.clone()).await.unwrap().into_inner();
+    futures::future::join_all(updates.iter().map(&send)).await;
+    let after = world.get("anvils").await;
+    futures::future::join_all(updates.iter().map(&send)).await;
+    assert_eq!(world.get("anvils").await, after);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tenant_that_fits_nowhere_is_pending_or_refused_with_a_reason() {
     let mut world = World::with_clusters(1, 1).await;
     let constraints = v1::Constraints { regions: vec!["mars".into()], ..Default::default() };

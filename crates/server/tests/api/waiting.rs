@@ -3,6 +3,7 @@
 use roadstead_api::v1;
 use roadstead_api::v1::agent_service_client::AgentServiceClient;
 use roadstead_api::v1::backup_service_client::BackupServiceClient;
+use roadstead_api::v1::rollout_service_client::RolloutServiceClient;
 use roadstead_api::v1::verdict::{Reason, Result as Outcome};
 use roadstead_api::v1::wait_tenants_request::Goal;
 use tonic::Code;
@@ -150,7 +151,7 @@ async fn a_client_restores_only_a_listed_backup_and_never_by_force() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_placement_without_a_version_gets_that_of_most_tenants() {
+async fn a_placement_without_a_version_gets_no_version_that_an_unfinished_roll_out_tries() {
     let (mut world, _, mut client) = world().await;
     let mut version_of_new = async |name: &str| {
         let spec = Some(v1::TenantSpec { version: String::new(), ..spec("acme") });
@@ -160,7 +161,9 @@ async fn a_placement_without_a_version_gets_that_of_most_tenants() {
     world.fleet.put_class(put_class("shop", "1.1.0")).await.unwrap();
     assert_eq!(version_of_new("first").await, "1.1.0");
     world.fleet.put_class(put_class("shop", "2.0.0")).await.unwrap();
-    assert_eq!(version_of_new("second").await, "1.1.0", "no roll-out has tried the newest version");
+    let start = v1::StartRolloutRequest { class: "shop".into(), version: "2.0.0".into(), ..Default::default() };
+    RolloutServiceClient::new(world.connect("operator", "ann", &[]).await).start_rollout(start).await.unwrap();
+    assert_eq!(version_of_new("second").await, "1.1.0");
 
     let mut fleet = Fleet::new(world.connect("client", "shop", &["acme"]).await);
     let first = fleet.list_classes(v1::ListClassesRequest::default()).await.unwrap().into_inner().classes.remove(0);

@@ -1,9 +1,10 @@
 //! `WaitTenants`: judges tenants again and again, until their changes are carried out or have failed.
 //!
 //! All callers share the reads of the state and the questions to agents, so their number causes no further load there.
-//! In reading order: `proof` (the evidence for one tenant), `verdict` (the decision), this module.
+//! In reading order: `proof` (the evidence for one tenant), `superseded` (later changes), `verdict` (the decision), this module.
 
 mod proof;
+mod superseded;
 mod verdict;
 
 use std::collections::HashMap;
@@ -42,7 +43,7 @@ const MAX_TIMEOUT: Millis = Millis::from_secs(600);
 const ROUND: Duration = Duration::from_millis(250);
 /// How long the evidence about a tenant is kept for the next call.
 const PROOF_KEPT_FOR: Duration = Duration::from_secs(120);
-/// The questions to one agent at a time. An agent answers four, and the checks of moves need some.
+/// The questions to one agent at a time. An agent answers four, and other replicas ask too.
 const QUESTIONS_AT_A_TIME: usize = 2;
 
 /// One read that all callers share.
@@ -140,9 +141,12 @@ impl Waits {
     fn judge(self: &Arc<Self>, round: &Round, access: &Access, (name, awaited): (&Name, Awaited), verdict: &mut v1::Verdict) {
         let state = &round.state;
         let found = state.tenant(name.as_str()).filter(|it| access.sees_tenant(state, it) && it.created <= awaited.revision);
+        // A change without effect has the revision of the tenant's last change, which a restored service may well have.
+        let is_kept = |it: &Tenant| it.changed.incarnation == awaited.revision.incarnation && it.changed >= awaited.revision;
+        let may_be_lost = awaited.revision.incarnation < state.revision().incarnation && !found.as_ref().is_some_and(is_kept);
         let judged = found.and_then(|tenant| self.judge_tenant(round, &tenant, awaited));
         let (tenant_state, (reason, message)) = match judged {
-            _ if awaited.revision.incarnation < state.revision().incarnation => {
+            _ if may_be_lost => {
                 let message = "the placement service was restored, and may have lost the change: read the tenant, and repeat the change";
                 (v1::TenantState::Unspecified, finding(Reason::Superseded, message))
             }

@@ -6,9 +6,8 @@
 use std::time::{Duration, Instant};
 
 use roadstead_core::model::{EventKind, Revision, TenantEvent};
+use roadstead_wire::tenant_state::SETTLE_TIME;
 
-/// An agent reports after 5 s that a tenant is not ready, and the report arrives within 2 s.
-pub(super) const SETTLE_TIME: Duration = Duration::from_secs(8);
 /// The pause between two questions about one tenant. For each answer, an agent sends a few requests to the API server of its cluster.
 const ASK_EVERY: Duration = Duration::from_secs(1);
 
@@ -49,13 +48,24 @@ pub(super) struct Proof {
     is_stopped: bool,
     /// Since when the objects are up to date, and the tenant has had its desired state.
     steady_since: Option<Instant>,
+    /// The revision of the tenant's last event about a trouble.
+    last_trouble: Option<Revision>,
     /// When a caller has last needed this proof.
     pub(super) used: Instant,
 }
 
 impl Proof {
     pub(super) fn new(change: Option<Revision>, now: Instant) -> Self {
-        Self { change, answer: None, first_answer: None, is_asking: false, is_stopped: false, steady_since: None, used: now }
+        Self {
+            change,
+            answer: None,
+            first_answer: None,
+            is_asking: false,
+            is_stopped: false,
+            steady_since: None,
+            last_trouble: None,
+            used: now,
+        }
     }
 
     /// `None` until the agent has answered.
@@ -78,6 +88,14 @@ impl Proof {
         }
         self.steady_since.take_if(|_| self.is_stopped != is_stopped);
         self.is_stopped = is_stopped;
+    }
+
+    /// Notes the troubles that have begun and ended, perhaps while no caller waited.
+    pub(super) fn follow_troubles(&mut self, events: &[TenantEvent]) {
+        let last = events.iter().rfind(|event| matches!(event.kind, EventKind::TroubleBegan { .. } | EventKind::TroubleEnded(_)));
+        if let Some(last) = last.filter(|event| Some(event.revision) > self.last_trouble) {
+            (self.last_trouble, self.steady_since) = (Some(last.revision), None);
+        }
     }
 
     /// Notes whether the tenant has its desired state.
@@ -109,6 +127,8 @@ impl Proof {
 
 #[cfg(test)]
 mod tests {
+    use roadstead_core::model::{Principal, Timestamp, TroubleKind};
+
     use super::*;
 
     fn changed() -> (Proof, impl Fn(u64) -> Instant) {
@@ -139,6 +159,18 @@ mod tests {
         proof.record(Answer::Same, at(60));
         [(true, 60), (false, 65), (true, 66)].into_iter().for_each(|(is_well, second)| proof.observe(is_well, at(second)));
         assert_eq!([73, 74].map(|second| proof.is_settled(false, at(second))), [false, true]);
+    }
+
+    #[test]
+    fn a_trouble_between_two_calls_counts_too() {
+        let (mut proof, at) = changed();
+        proof.record(Answer::Same, at(0));
+        proof.observe(true, at(0));
+        let (principal, kind) =
+            (Principal::new("agent:a").unwrap(), EventKind::TroubleBegan { kind: TroubleKind::Waits, why: String::new() });
+        proof.follow_troubles(&[TenantEvent { time: Timestamp::default(), revision: Revision::default(), principal, kind }]);
+        proof.observe(true, at(41));
+        assert!(!proof.is_settled(false, at(41)));
     }
 
     #[test]

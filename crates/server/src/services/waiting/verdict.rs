@@ -6,11 +6,12 @@ use roadstead_api::v1::trouble::{Cause, Kind};
 use roadstead_api::v1::verdict::{Reason, Result as Outcome};
 use roadstead_api::v1::wait_tenants_request::Goal;
 use roadstead_api::v1::{self, TenantState};
-use roadstead_core::model::{EventKind, Revision, SpecChange, TenantEvent};
-use roadstead_wire::tenant_state::{has_desired_state, state_of};
+use roadstead_core::model::{Revision, TenantEvent};
+use roadstead_wire::tenant_state::{SETTLE_TIME, has_desired_state, state_of};
 use roadstead_wire::values::revision;
 
-use super::proof::{Answer, Proof, SETTLE_TIME};
+use super::proof::{Answer, Proof};
+use super::superseded::{Overturned, next_restore, overturned};
 
 /// The cause of a result, and a message for people.
 pub(super) type Finding = (Reason, String);
@@ -65,13 +66,18 @@ impl Seen<'_> {
         let (status, is_deleted) = (self.status(), self.is_deleted());
         let stopped = [TenantState::Asleep, TenantState::Stopping, TenantState::Hibernated, TenantState::Archived];
         proof.set_stopped(stopped.contains(&state_of(self.tenant)), now);
+        proof.follow_troubles(self.events);
         proof.observe(self.is_heard && has_desired_state(self.tenant) && self.open_restore().is_none(), now);
         match awaited.goal {
             _ if status.restoring => service_restored(),
             Goal::BackedUp if let Some(ended) = self.backup(awaited.revision) => ended,
             Goal::Deleted if !is_deleted => finding(Reason::Superseded, "it is not deleted"),
             Goal::Unspecified | Goal::BackedUp if is_deleted => finding(Reason::Deleted, "it is deleted"),
-            Goal::Unspecified if let Some(ended) = self.overturned(awaited.revision) => ended,
+            Goal::Unspecified if let Some(how) = overturned(self.events, awaited.revision) => match how {
+                Overturned::ChangedAgain => finding(Reason::Superseded, "a later change has replaced this one"),
+                Overturned::Restored => finding(Reason::Superseded, "a later restore replaces its data"),
+                Overturned::Aborted(why) => finding(Reason::BackupFailed, format!("its restore was aborted: {why}")),
+            },
             _ if status.cluster_silent || !self.is_heard => finding(Reason::AgentSilent, "the agent of its cluster does not report"),
             Goal::Deleted if status.phase() == v1::Phase::Retained => finding(Reason::Unspecified, "it is stopped; its volumes are kept"),
             Goal::Deleted => finding(Reason::InProgress, self.trouble_or("it is being stopped or removed")),
@@ -97,28 +103,12 @@ impl Seen<'_> {
     fn backup(&self, requested: Revision) -> Option<Finding> {
         let backup = self.status().backup.as_ref()?;
         let answers = |at: Option<v1::Revision>| at.as_ref().and_then(revision) >= Some(requested);
-        if backup.newest.as_ref().is_some_and(|newest| answers(newest.revision)) {
-            return Some(finding(Reason::Unspecified, "the backup is complete"));
+        if let Some(made) = backup.newest.as_ref().map(|newest| newest.revision).filter(|made| answers(*made)) {
+            let is_too_late = next_restore(self.events, requested).is_some_and(|restore| made.as_ref().and_then(revision) >= Some(restore));
+            let late = || finding(Reason::Superseded, "a restore began first; the data that it has replaced is in a backup of its own");
+            return Some(if is_too_late { late() } else { finding(Reason::Unspecified, "the backup is complete") });
         }
         answers(backup.error_revision).then(|| finding(Reason::BackupFailed, &backup.error))
-    }
-
-    /// The later event that keeps the change at this revision from being carried out.
-    fn overturned(&self, change: Revision) -> Option<Finding> {
-        let later = || self.events.iter().filter(move |event| event.revision > change).map(|event| &event.kind);
-        // A restore gives the tenant the backup's version.
-        let restores = self.open_restore().is_some() || later().any(|kind| matches!(kind, EventKind::RestoreEnded(_)));
-        let replaces = |it: &SpecChange| {
-            matches!(it, SpecChange::Desired(_) | SpecChange::Values) || !restores && matches!(it, SpecChange::Class { .. })
-        };
-        later().find_map(|kind| match kind {
-            EventKind::RestoreEnded(Err(why)) => Some(finding(Reason::BackupFailed, format!("its restore was aborted: {why}"))),
-            EventKind::RestoreBegan(_) => Some(finding(Reason::Superseded, "a later restore replaces its data")),
-            EventKind::SpecChanged(changes) if changes.iter().any(replaces) => {
-                Some(finding(Reason::Superseded, "its version, values or desired state were changed again"))
-            }
-            _ => None,
-        })
     }
 
     fn desired_state(&self, proof: &Proof, now: Instant) -> Finding {
@@ -135,12 +125,12 @@ impl Seen<'_> {
             return failure;
         }
         let runs = state == TenantState::Running;
-        // A tenant that is stopped while it starts has the phase of a stopped tenant at once. Only a later change of its record is a report.
-        let needs_time = match (proof.change, runs) {
-            (None, true) => !self.is_proved_by_readiness,
-            (None, false) => false,
-            (Some(_), true) => true,
-            (Some(change), false) => state != TenantState::Asleep && self.tenant.revision.as_ref().and_then(revision) <= Some(change),
+        let needs_time = match (proof.change, state) {
+            (None, _) => runs && !self.is_proved_by_readiness,
+            // A sleeper may have woken just now, and run its old pods.
+            (Some(_), TenantState::Running | TenantState::Asleep) => true,
+            // A tenant that is stopped while it starts has the phase of a stopped tenant at once. Only a later change of its record is a report.
+            (Some(change), _) => self.tenant.revision.as_ref().and_then(revision) <= Some(change),
         };
         match proof.answer() {
             None => finding(Reason::InProgress, "its agent has not confirmed the change yet"),
@@ -176,7 +166,7 @@ impl Seen<'_> {
 mod tests {
     use std::time::Duration;
 
-    use roadstead_core::model::{Incarnation, Principal, Timestamp};
+    use roadstead_core::model::{EventKind, Incarnation, Principal, Timestamp};
 
     use super::*;
 
@@ -188,12 +178,13 @@ mod tests {
         v1::Tenant { spec: Some(v1::TenantSpec::default()), status, ..Default::default() }
     }
 
-    /// The reasons at once and after 8 s, for a tenant whose agent gives this answer.
-    fn reasons(tenant: &v1::Tenant, goal: Goal, answer: Answer, later: &[EventKind]) -> [Reason; 2] {
-        let (revision, principal) = (Revision { index: 11, ..CHANGE }, Principal::new("client:shop").unwrap());
-        let event =
-            |kind: &EventKind| TenantEvent { time: Timestamp::default(), revision, principal: principal.clone(), kind: kind.clone() };
-        let (events, start) = (Vec::from_iter(later.iter().map(event)), Instant::now());
+    /// The reasons at once and after 8 s, for a tenant whose agent gives this answer. The first event has the awaited revision.
+    fn reasons(tenant: &v1::Tenant, goal: Goal, answer: Answer, events: &[EventKind]) -> [Reason; 2] {
+        let event = |(index, kind): (u64, &EventKind)| {
+            let (revision, principal) = (Revision { index, ..CHANGE }, Principal::new("client:shop").unwrap());
+            TenantEvent { time: Timestamp::default(), revision, principal, kind: kind.clone() }
+        };
+        let (events, start) = (Vec::from_iter((CHANGE.index..).zip(events).map(event)), Instant::now());
         let mut proof = Proof::new(Some(CHANGE), start);
         proof.record(answer, start);
         let seen = Seen { tenant, events: &events, is_heard: true, is_proved_by_readiness: true };
@@ -220,6 +211,13 @@ mod tests {
     }
 
     #[test]
+    fn a_changed_sleeper_must_stay_asleep_until_a_wake_would_have_been_reported() {
+        let mut sleeper = tenant(v1::Phase::Running, None);
+        sleeper.status.get_or_insert_default().set_state(TenantState::Asleep);
+        assert_eq!(reasons(&sleeper, Goal::Unspecified, Answer::Same, &[]), [Reason::Settling, Reason::Unspecified]);
+    }
+
+    #[test]
     fn a_trouble_from_before_the_change_does_not_fail_it() {
         let late = tenant(v1::Phase::Running, Some((Kind::Blocked, Cause::NotReadyInTime)));
         assert_eq!(reasons(&late, Goal::Unspecified, Answer::Differs(String::new()), &[]), [Reason::InProgress; 2]);
@@ -227,13 +225,14 @@ mod tests {
     }
 
     #[test]
-    fn a_later_change_fails_the_wait_unless_it_belongs_to_the_awaited_restore() {
-        let after = |later: &[EventKind]| reasons(&tenant(v1::Phase::Running, None), Goal::Unspecified, Answer::Same, later)[1];
-        let version = EventKind::SpecChanged(vec![SpecChange::Class { from: "a@2".to_owned(), to: "a@1".to_owned() }]);
-        assert_eq!(after(std::slice::from_ref(&version)), Reason::Superseded);
-        assert_eq!(after(&[version, EventKind::RestoreEnded(Ok(()))]), Reason::Unspecified);
-        assert_eq!(after(&[EventKind::RestoreEnded(Err(String::new()))]), Reason::BackupFailed);
-        assert_eq!(after(&[EventKind::SpecChanged(vec![SpecChange::Priority(1)])]), Reason::Unspecified);
+    fn a_backup_that_began_after_a_later_restore_is_not_the_requested_one() {
+        let made_at = |index| {
+            let newest = Some(v1::Backup { revision: Some(v1::Revision { incarnation: 0, index }), ..Default::default() });
+            let mut tenant = tenant(v1::Phase::Running, None);
+            tenant.status.get_or_insert_default().backup = Some(v1::BackupStatus { newest, ..Default::default() });
+            reasons(&tenant, Goal::BackedUp, Answer::Same, &[EventKind::Running, EventKind::RestoreBegan(Timestamp::default())])[0]
+        };
+        assert_eq!([9, 10, 11].map(made_at), [Reason::InProgress, Reason::Unspecified, Reason::Superseded]);
     }
 
     #[test]
