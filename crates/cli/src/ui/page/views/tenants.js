@@ -139,7 +139,7 @@ export function tenantBadges(tenant) {
   const { status } = tenant;
   if (!status) return false;
   const { phase, state, trouble } = status;
-  const isKnown = state !== "TENANT_STATE_UNSPECIFIED";
+  const isKnown = !!state && state !== "TENANT_STATE_UNSPECIFIED";
   const word = isKnown ? label(state, "TENANT_STATE_") : wordOfOlderService(tenant);
   return [
     badge(word, word === label(phase, "PHASE_") ? (TONES[phase] ?? "quiet") : "quiet"),
