@@ -57,7 +57,7 @@ impl Repository {
         let arguments = ["backup", "--stdin", "--stdin-filename", MARK, "--host", MARK, "--tag", &tag];
         match restic.run_locking(&arguments, tag.as_bytes()).await {
             Err(error) if error.code == Some(NO_REPOSITORY) && may_create => {
-                restic.run(&["init"], &[]).await?;
+                self.create().await?;
                 restic.run_locking(&arguments, tag.as_bytes()).await?
             }
             result => result?,

@@ -103,7 +103,7 @@ impl Job {
         match self {
             Self::List { may_create } => {
                 return match restic.run(&["snapshots", "--no-lock"], &[]).await {
-                    Err(error) if error.code == Some(NO_REPOSITORY) && *may_create => restic.run(&["init"], &[]).await.map(|_| json!([])),
+                    Err(error) if error.code == Some(NO_REPOSITORY) && *may_create => restic.repository.create().await.map(|()| json!([])),
                     listed => Ok(serde_json::from_slice(&listed?)?),
                 };
             }

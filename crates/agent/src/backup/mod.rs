@@ -3,7 +3,7 @@
 //! A backup is one restic snapshot for each volume, and a last one with the manifest. Without its manifest, a backup does not exist.
 //!
 //! Modules in reading order: `credentials` (its variables), `progress` and `restic` (run the program), `turn` (a backup's share of the
-//! cluster), `format` (manifest and tags), `unpack` (a snapshot's files), `late_writes`,
+//! cluster), `format` (manifest and tags), `unpack` (a snapshot's files), `late_writes`, `creation` (of a repository),
 //! `job` (what runs beside the volumes), `hook` (the class's command), `session` (whole backups and restores, for every kind of cluster),
 //! `reading` (a repository without a cluster), `inherited` (backups from before a return), `deletion` (the mark of a deleted tenant).
 
@@ -14,6 +14,7 @@ mod turn;
 mod format;
 mod unpack;
 mod late_writes;
+mod creation;
 mod job;
 mod hook;
 mod session;

@@ -1,9 +1,10 @@
-//! Restores with real restic into storage that refuses owners, as a file server does.
+//! Tests with real restic.
 #![allow(clippy::unwrap_used)] // a test that cannot continue should panic
 
 use std::os::unix::fs::chown;
 use std::process::Command;
 
+use futures::FutureExt;
 use roadstead_mover::Accepted;
 
 use super::{Call, Credentials, Job, Repository};
@@ -42,4 +43,20 @@ async fn a_restore_into_storage_that_refuses_owners_ends_only_if_that_is_accepte
     let [strict, lenient] = results.unwrap();
     assert!(strict.as_ref().is_err_and(|why| why.to_string().contains("add `owners`")), "{strict:?}");
     assert_eq!((lenient, std::fs::read_to_string(backing.join("note")).unwrap().as_str()), (Ok(serde_json::Value::Null), "saved"));
+}
+
+#[tokio::test]
+async fn a_cancelled_creation_completes_the_repository_once() {
+    if !Command::new("restic").arg("version").output().is_ok_and(|it| it.status.success()) {
+        return std::io::Write::write_all(&mut std::io::stdout(), b"\nnot run: a cancelled creation: needs restic\n").unwrap();
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let location = folder.path().display().to_string();
+    let repository = Repository { location, password: "password".to_owned(), credentials: Credentials::new() };
+    assert!(repository.create().now_or_never().is_none());
+    // The first creation takes its turn, and the second one follows it.
+    tokio::task::yield_now().await;
+    repository.create().await.unwrap();
+    assert_eq!(folder.path().join("keys").read_dir().unwrap().count(), 1);
+    Call::new(repository, Job::List { may_create: false }).run(None, None).await.unwrap();
 }

@@ -331,6 +331,10 @@ impl TenantData for Claims {
     }
 
     async fn run(&mut self, volume: Option<&str>, mut call: Call) -> Result<Value, Failed> {
+        // A mover's pod is deleted as soon as its backup is cancelled, which could leave a half-made repository.
+        if matches!(call.job, Job::List { may_create: true }) {
+            return call.run(None, None).await;
+        }
         // An erasure may run beside a move, whose pods have the same labels.
         if self.mounter.is_empty() && !matches!(call.job, Job::Erase { .. }) {
             self.end_mounts().await?;
