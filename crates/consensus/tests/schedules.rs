@@ -269,6 +269,10 @@ impl Schedule {
                 other => panic!("{other:?}"),
             }
         }
+        // A leader that was cut off until now may still step down, and then refuses the write.
+        let leader = self.group.until_leader();
+        let ticket = self.group.request(leader, write("last", 1, 1 << 40));
+        self.group.until("the write is answered", |group| group.answers.contains_key(&ticket));
         let leader = self.group.until_leader();
         let (_, revision) = self.group.done(leader, write("last", 1, 1 << 40));
         self.group.until("all members have everything", |group| {
