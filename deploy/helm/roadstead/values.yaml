@@ -81,7 +81,7 @@ relay:
 # Regular backups of the service into a BackupStore. With `certificates.secret`, that Secret also needs the files of
 # `roadstead pki issue operator roadstead-backup`, as backup.crt and backup.key.
 backup:
-  # The name of the BackupStore; no backups if empty. The pod is ready while its backups succeed.
+  # The name of the BackupStore; no backups if empty. The pod is ready while its backups succeed, so declare the store first.
   store: ""
   # A Secret with the bucket's variables. After a successful backup, they also become the store's credentials.
   credentialsSecret: ""
