@@ -91,20 +91,15 @@ impl ClusterKey {
     /// # Errors
     /// [`Error::Unreadable`].
     pub fn open(&self, tenant: TenantId, name: &Name, sealed: &[u8]) -> Result<SecretValues, Error> {
-        let open = || {
-            let (encapsulated, ciphertext) = sealed.split_at_checked(KEY_BYTES)?;
-            let encapsulated = <Exchange as Kem>::EncappedKey::from_bytes(encapsulated).ok()?;
-            let plain = hpke::single_shot_open::<ChaCha20Poly1305, HkdfSha256, Exchange>(
-                &OpModeR::Base,
-                &self.private,
-                &encapsulated,
-                INFO,
-                ciphertext,
-                &label(tenant, name),
-            );
-            SecretValues::new(postcard::from_bytes::<BTreeMap<String, Vec<u8>>>(&plain.ok()?).ok()?).ok()
-        };
-        open().ok_or(Error::Unreadable)
+        let values = |plain: Vec<u8>| SecretValues::new(postcard::from_bytes::<BTreeMap<String, Vec<u8>>>(&plain).ok()?).ok();
+        self.open_bytes(INFO, sealed, &label(tenant, name)).and_then(values).ok_or(Error::Unreadable)
+    }
+
+    fn open_bytes(&self, info: &[u8], sealed: &[u8], label: &[u8]) -> Option<Vec<u8>> {
+        let (encapsulated, ciphertext) = sealed.split_at_checked(KEY_BYTES)?;
+        let encapsulated = <Exchange as Kem>::EncappedKey::from_bytes(encapsulated).ok()?;
+        let open = hpke::single_shot_open::<ChaCha20Poly1305, HkdfSha256, Exchange>;
+        open(&OpModeR::Base, &self.private, &encapsulated, info, ciphertext, label).ok()
     }
 }
 
@@ -119,12 +114,15 @@ impl fmt::Debug for ClusterKey {
 /// # Errors
 /// [`Error::InvalidKey`].
 pub fn seal(key: PublicKey, tenant: TenantId, name: &Name, values: &SecretValues) -> Result<Sealed, Error> {
-    let recipient = <Exchange as Kem>::PublicKey::from_bytes(&key.0).map_err(|_| Error::InvalidKey)?;
     let plain = postcard::to_allocvec(values.expose()).expect("a map of bytes can be encoded");
-    let sealed =
-        hpke::single_shot_seal::<ChaCha20Poly1305, HkdfSha256, Exchange>(&OpModeS::Base, &recipient, INFO, &plain, &label(tenant, name));
+    Ok(Sealed { key, bytes: seal_bytes(key, INFO, &plain, &label(tenant, name))? })
+}
+
+fn seal_bytes(key: PublicKey, info: &[u8], plain: &[u8], label: &[u8]) -> Result<Vec<u8>, Error> {
+    let recipient = <Exchange as Kem>::PublicKey::from_bytes(&key.0).map_err(|_| Error::InvalidKey)?;
+    let sealed = hpke::single_shot_seal::<ChaCha20Poly1305, HkdfSha256, Exchange>(&OpModeS::Base, &recipient, info, plain, label);
     let (encapsulated, ciphertext) = sealed.map_err(|_| Error::InvalidKey)?;
-    Ok(Sealed { key, bytes: [&encapsulated.to_bytes()[..], &ciphertext[..]].concat() })
+    Ok([&encapsulated.to_bytes()[..], &ciphertext[..]].concat())
 }
 
 /// The associated data. A uid has a fixed length, so two secrets never have the same label.
