@@ -17,6 +17,12 @@ pub fn values(check: &mut Check, wire: &BTreeMap<String, Bytes>) -> Option<Secre
     check.accept(At::Top("values"), SecretValues::new(wire.iter().map(|(key, value)| (key.clone(), value.to_vec())).collect()))
 }
 
+/// Takes the values out of a request, and leaves their keys. The log stores the request's fingerprint, which could otherwise confirm a guess
+/// of a weak value.
+pub fn take_values(wire: &mut BTreeMap<String, Bytes>) -> BTreeMap<String, Bytes> {
+    wire.iter_mut().map(|(key, value)| (key.clone(), std::mem::take(value))).collect()
+}
+
 /// What an observation says about secrets. `own` is the cluster that the agent's certificate names.
 pub fn secrets_report(check: &mut Check, own: &Name, wire: &v1::ObserveRequest) -> Option<Option<SecretsReport>> {
     check.optional(At::Top("secrets"), wire.secrets.as_ref(), |check, at, secrets| {
@@ -35,6 +41,6 @@ fn resealed(check: &mut Check, at: At<'_>, wire: &v1::ResealedSecret) -> Option<
     Some(Resealed { tenant, name, version, copy: Sealed { key, bytes: wire.sealed.to_vec() } })
 }
 
-fn public_key(check: &mut Check, at: At<'_>, bytes: &[u8]) -> Option<PublicKey> {
+pub(crate) fn public_key(check: &mut Check, at: At<'_>, bytes: &[u8]) -> Option<PublicKey> {
     bytes.try_into().ok().map(PublicKey).or_else(|| check.refuse(at, "must have 32 bytes"))
 }

@@ -2,7 +2,7 @@
 
 use roadstead_api::v1;
 use roadstead_core::model::backup::StoreSpec;
-use roadstead_core::model::secret::{PublicKey, Sealed, SecretValues};
+use roadstead_core::model::secret::{Sealed, SecretValues};
 use roadstead_core::model::setup::{
     AgentSettings, CredentialsIntent, MAX_COPIES, MAX_CREDENTIALS_BYTES, MAX_SETTINGS_BYTES, SharedCredentials,
 };
@@ -11,6 +11,7 @@ use roadstead_core::state::State;
 use serde_json::{Map, Value};
 
 use crate::check::{At, Check};
+use crate::secret::public_key;
 use crate::values::{wire_revision, wire_timestamp};
 
 /// What an agent reports if no setting applies to it, as in a local cluster.
@@ -116,8 +117,7 @@ pub fn shared(check: &mut Check, at: At<'_>, wire: &v1::SharedCredentials) -> Op
     let version = check.required(at.field("version"), wire.version.as_ref())?;
     let version = check.revision(at.field("version"), version)?;
     let copies = check.list(at.field("copies"), &wire.copies, MAX_COPIES, |check, at, copy| {
-        let key = copy.key[..].try_into().ok().or_else(|| check.refuse(at, "must have a key of 32 bytes"))?;
-        Some(Sealed { key: PublicKey(key), bytes: copy.sealed.to_vec() })
+        Some(Sealed { key: public_key(check, at.field("key"), &copy.key)?, bytes: copy.sealed.to_vec() })
     })?;
     Some(SharedCredentials { store, version, copies })
 }

@@ -44,9 +44,7 @@ impl Secrets {
 #[tonic::async_trait]
 impl SecretService for Secrets {
     async fn put_secret(&self, mut request: Request<v1::PutSecretRequest>) -> Result<Response<v1::PutSecretResponse>, Status> {
-        // The log stores the request's fingerprint, which could confirm a guess of a weak value. So the fingerprint covers only the keys.
-        let given = std::mem::take(&mut request.get_mut().values);
-        request.get_mut().values = given.keys().map(|key| (key.clone(), bytes::Bytes::new())).collect();
+        let given = roadstead_wire::secret::take_values(&mut request.get_mut().values);
         let call = ChangeCall::receive(request)?;
         let (retry, ((tenant, name), values)) =
             call.check(|check, message| names(check, &message.tenant, &message.name).zip(roadstead_wire::secret::values(check, &given)))?;

@@ -20,9 +20,7 @@ pub(super) async fn put_credentials(
     context: &Context,
     mut request: Request<v1::PutStoreCredentialsRequest>,
 ) -> Result<v1::PutStoreCredentialsResponse, Status> {
-    // The log stores the request's fingerprint, which must not depend on the values.
-    let given = std::mem::take(&mut request.get_mut().values);
-    request.get_mut().values = given.keys().map(|key| (key.clone(), bytes::Bytes::new())).collect();
+    let given = secret::take_values(&mut request.get_mut().values);
     let call = ChangeCall::receive(request)?;
     let (retry, (store, values)) = call.check(|check, message| {
         let values = check.optional(At::Top("values"), (!message.remove || !given.is_empty()).then_some(&given), |check, at, given| {
