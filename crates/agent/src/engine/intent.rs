@@ -170,7 +170,7 @@ impl ReceivedIntent {
     /// Opens the given secrets of all tenants with the key. Returns the tenants whose desired state has changed.
     pub(super) fn set_key(&mut self, key: ClusterKey) -> BTreeSet<TenantId> {
         self.key = Some(key);
-        self.follow_secrets();
+        self.follow_stores();
         let with_secrets = self.tenants.values().map(|tenant| &tenant.intent).filter(|intent| !intent.secrets.given.is_empty());
         let opened: BTreeMap<TenantId, DesiredTenant> = with_secrets.map(|intent| (intent.id, self.render(intent.clone()))).collect();
         let changed = opened.keys().copied().collect();
@@ -178,9 +178,15 @@ impl ReceivedIntent {
         changed
     }
 
-    fn follow_secrets(&mut self) {
+    fn follow_stores(&mut self) {
         let report = |key| secret_key::report(key, &self.tenants, self.credentials.follow(key, &self.stores.credentials));
         self.secrets_report = self.key.as_ref().map(report);
+    }
+
+    /// Keeps the copies of stores' credentials, which do not depend on tenants.
+    fn follow_secrets(&mut self) {
+        let report = |(key, earlier): (_, v1::SecretsReport)| secret_key::report(key, &self.tenants, earlier.credentials);
+        self.secrets_report = self.key.as_ref().zip(self.secrets_report.take()).map(report);
     }
 
     /// Handles the start of a new stream, which sends all tenants again. The current intent stays valid until the stream has sent a
@@ -213,7 +219,7 @@ impl ReceivedIntent {
         self.sleep_share = Some(message.sleep_share).filter(|share| *share > 0);
         if let Some(stores) = message.stores.as_ref().filter(|stores| **stores != self.stores) {
             self.stores = stores.clone();
-            self.follow_secrets();
+            self.follow_stores();
         }
         Some(self.complete(generation))
     }
