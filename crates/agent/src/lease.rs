@@ -34,13 +34,16 @@ pub struct Election {
     seen: Option<(String, Instant)>,
     /// When the last successful attempt to write the lease began. No other replica can have seen that write before this time.
     renewed: Instant,
+    /// The result of the last attempt, if it was written. A renewal then needs one request, which matters when the API server is slow.
+    written: Option<Lease>,
 }
 
 impl Election {
     /// Takes part in the election for the lease `name`. `me` identifies this replica.
     #[must_use]
     pub fn new(client: Client, namespace: &str, name: &str, me: &str) -> Self {
-        Self { api: Api::namespaced(client, namespace), name: name.to_owned(), me: me.to_owned(), seen: None, renewed: Instant::now() }
+        let api = Api::namespaced(client, namespace);
+        Self { api, name: name.to_owned(), me: me.to_owned(), seen: None, renewed: Instant::now(), written: None }
     }
 
     /// Waits until this replica holds the lease.
@@ -61,10 +64,11 @@ impl Election {
     /// Renews the lease regularly. Returns when [`STOP_AFTER`] has passed since the last renewal began, or when another replica holds the
     /// lease. The caller must then end all work at once.
     pub async fn hold(&mut self) {
+        let mut began = self.renewed;
         loop {
             let deadline = self.renewed + STOP_AFTER;
-            tokio::time::sleep_until(deadline.min(Instant::now() + INTERVAL)).await;
-            let began = Instant::now();
+            tokio::time::sleep_until(deadline.min(began + INTERVAL)).await;
+            began = Instant::now();
             if began >= deadline {
                 break;
             }
@@ -80,10 +84,20 @@ impl Election {
 
     /// Acquires or renews the lease. Returns whether this replica holds the lease now.
     async fn attempt(&mut self) -> Result<bool, kube::Error> {
-        let Some(mut lease) = self.api.get_opt(&self.name).await? else {
+        if let Some(lease) = self.written.take()
+            && self.write(Some(lease)).await?
+        {
+            return Ok(true);
+        }
+        self.write(self.api.get_opt(&self.name).await?).await
+    }
+
+    /// Makes this replica the holder of the `known` lease, unless another replica holds it or has changed it since.
+    async fn write(&mut self, known: Option<Lease>) -> Result<bool, kube::Error> {
+        let Some(mut lease) = known else {
             let metadata = ObjectMeta { name: Some(self.name.clone()), ..ObjectMeta::default() };
             let lease = Lease { metadata, spec: Some(self.spec(0)) };
-            return is_written(self.api.create(&PostParams::default(), &lease).await);
+            return self.keep(self.api.create(&PostParams::default(), &lease).await);
         };
         let spec = lease.spec.take().unwrap_or_default();
         let holder = spec.holder_identity.as_deref().unwrap_or_default();
@@ -96,7 +110,16 @@ impl Election {
             ..self.spec(if holder == self.me { transitions } else { transitions.saturating_add(1) })
         });
         // The update requires the resource version that was read, so only one of two concurrent updates succeeds.
-        is_written(self.api.replace(&self.name, &PostParams::default(), &lease).await)
+        self.keep(self.api.replace(&self.name, &PostParams::default(), &lease).await)
+    }
+
+    /// Returns false after a conflict, because another replica has changed the lease first.
+    fn keep(&mut self, result: Result<Lease, kube::Error>) -> Result<bool, kube::Error> {
+        self.written = match result {
+            Err(kube::Error::Api(status)) if status.code == 409 => None,
+            result => Some(result?),
+        };
+        Ok(self.written.is_some())
     }
 
     /// Whether the lease has expired: this replica has seen no change for longer than [`VALID`].
@@ -139,38 +162,41 @@ impl Election {
     }
 }
 
-/// Returns false after a conflict, because another replica has changed the lease first.
-fn is_written(result: Result<Lease, kube::Error>) -> Result<bool, kube::Error> {
-    match result {
-        Ok(_) => Ok(true),
-        Err(kube::Error::Api(status)) if status.code == 409 => Ok(false),
-        Err(error) => Err(error),
-    }
-}
-
 fn now() -> MicroTime {
     MicroTime(jiff::Timestamp::now())
 }
 
 #[cfg(test)]
 mod tests {
+    use futures::FutureExt;
     use kube::client::Body;
     use tonic::codegen::http::{Request, Response};
     use tower::{BoxError, service_fn};
 
     use super::*;
 
-    #[tokio::test(start_paused = true)]
-    async fn the_holder_stops_in_time_if_the_api_server_answers_slowly_and_then_not_at_all() {
-        let began = Instant::now();
-        // Stands in for an API server with a free lease.
-        let server = service_fn(move |_: Request<Body>| async move {
-            tokio::time::sleep(if began.elapsed() <= INTERVAL { INTERVAL } else { 100 * VALID }).await;
-            Ok::<_, BoxError>(Response::new(Body::from(br#"{"metadata": {"name": "lease"}}"#.to_vec())))
+    /// The holder of a lease in a stand-in for an API server. Its first two answers take 2 s each, and later ones `delay`.
+    async fn holder(delay: Duration) -> Election {
+        let mut delays = [INTERVAL; 2].into_iter().chain(std::iter::repeat(delay));
+        let server = service_fn(move |_: Request<Body>| {
+            tokio::time::sleep(delays.next().unwrap())
+                .map(|()| Ok::<_, BoxError>(Response::new(Body::from(br#"{"metadata": {"name": "lease"}}"#.to_vec()))))
         });
         let mut election = Election::new(Client::new(server, "default"), "agent", "lease", "me");
         election.acquire().await;
-        election.hold().await;
+        election
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_holder_stops_in_time_if_the_api_server_answers_slowly_and_then_not_at_all() {
+        let began = Instant::now();
+        holder(100 * VALID).await.hold().await;
         assert_eq!(began.elapsed(), STOP_AFTER);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_holder_stays_active_if_each_answer_takes_four_seconds() {
+        let mut election = holder(Duration::from_secs(4)).await;
+        assert!(tokio::time::timeout(100 * VALID, election.hold()).await.is_err());
     }
 }
