@@ -91,7 +91,7 @@ fn findings(fleet: &Fleet) -> Vec<v1::Finding> {
         objects.truncate(MAX_OBJECTS);
         found.push(v1::Finding { reason: reason.into(), message: message.to_owned(), count, objects, next });
     };
-    let clusters_where = |applies: fn(&v1::ClusterStatus) -> bool| {
+    let clusters_where = |applies: fn(&v1::ClusterStatus) -> bool| -> Vec<String> {
         clusters.iter().filter(|it| it.status.as_ref().is_some_and(applies)).map(|it| it.name.clone()).collect()
     };
 
@@ -137,12 +137,12 @@ fn findings(fleet: &Fleet) -> Vec<v1::Finding> {
     });
     add(Reason::NetworkPoliciesNotEnforced, "clusters that do not enforce network policies", "describe cluster NAME", open);
     let must_join = clusters_where(|it| !it.unapplied_settings.is_empty());
-    add(
-        Reason::ClusterMustJoin,
-        "clusters that must join again, for the settings in their documents (older agents also need --image)",
-        "join --all --apply",
-        must_join,
-    );
+    let lacks_relay = clusters_where(|it| it.unapplied_settings.iter().any(|field| field == "copyRelay"));
+    // `--moves` widens an agent's rights, so it is proposed for one cluster.
+    let next =
+        lacks_relay.first().map_or("join --all --apply".to_owned(), |name| format!("join {name} --apply --moves --kube-context {name}"));
+    let message = "clusters that must join again, for the settings in their documents (older agents also need --image)";
+    add(Reason::ClusterMustJoin, message, &next, must_join);
     add(Reason::TenantMisplaced, "tenants whose constraints no longer hold", "explain NAME", misplaced.clone());
     found.extend(service.capacity_warnings.iter().map(|warning| v1::Finding {
         reason: Reason::Capacity.into(),
@@ -165,6 +165,15 @@ mod tests {
         assert_eq!((finding.reason(), finding.count, finding.objects.len()), (Reason::TenantInTrouble, 1500, MAX_OBJECTS));
         assert_eq!(health.tenants.unwrap().states["InTrouble"], 1500);
         assert!(!health.healthy && of(&Fleet::default()).healthy);
+    }
+
+    #[test]
+    fn a_cluster_that_lacks_its_relay_must_join_with_moves() {
+        for (field, next) in [("ingress", "--all --apply"), ("copyRelay", "eu-1 --apply --moves --kube-context eu-1")] {
+            let status = Some(v1::ClusterStatus { unapplied_settings: vec![field.to_owned()], ..Default::default() });
+            let clusters = vec![v1::Cluster { name: "eu-1".to_owned(), status, ..Default::default() }];
+            assert_eq!(findings(&Fleet { clusters, ..Fleet::default() })[0].next, format!("roadstead join {next}"));
+        }
     }
 
     #[test]

@@ -55,6 +55,8 @@ impl KubeInterpreter {
                 return Ok(data.into_iter().map(|(name, value)| (name, String::from_utf8_lossy(&value.0).into_owned())).collect());
             }
         }
+        // Only an agent with movers gets given credentials.
+        self.move_settings()?;
         let remedy = format!("create Secret/{name} in {own}, or run `roadstead secret set store/{}`", store.name);
         Err(Failed::Refused(format!("its cluster lacks the credentials of store {}: {remedy}", store.name)))
     }
