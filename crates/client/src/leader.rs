@@ -2,6 +2,7 @@
 //!
 //! Every replica knows the leader and the leader's client address.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use roadstead_api::v1;
@@ -18,6 +19,8 @@ const MAX_LOOKUPS: u32 = 3;
 const PAUSE: Duration = Duration::from_millis(400);
 /// Time limit for asking replicas whether they know a leader, after a call has timed out. It is short because replicas answer from memory.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+/// A load balancer that chooses at random for each connection misses one of three replicas in fewer than 1 of 50,000 such series.
+const CONNECTIONS_PER_MEMBER: usize = 10;
 
 /// Result of looking for the leader.
 pub enum LeaderLookup {
@@ -104,10 +107,27 @@ impl Client {
         }
     }
 
-    /// Address of each replica of the context, with the replica's status or the reason why it did not answer.
+    /// Address of each replica of the context, with the replica's status or the reason why it did not answer. The address of a load balancer
+    /// occurs once for each replica that has answered through it.
     pub async fn status_of_each(&self) -> Vec<(String, Result<v1::GetStatusResponse, String>)> {
         let each = self.inner.servers.iter().map(|(server, services)| async move { (server.clone(), status_of(services).await) });
-        futures::future::join_all(each).await
+        let mut answers = futures::future::join_all(each).await;
+        let balanced = answers.iter().find_map(|(server, answer)| {
+            let members = &answer.as_ref().ok()?.members;
+            members.iter().all(|member| member.client_address != *server).then(|| (server.clone(), members.len()))
+        });
+        let Some((server, members)) = balanced else { return answers };
+        for _ in 0..members * CONNECTIONS_PER_MEMBER {
+            let answered = BTreeSet::from_iter(answers.iter().flat_map(|(_, answer)| answer).map(|status| &status.member_id));
+            let new = services(&server, &self.inner.tls, &self.inner.certificate).ok().filter(|_| answered.len() < members);
+            let Some(new) = new else { break };
+            match status_of(&new).await {
+                Ok(status) if answered.contains(&status.member_id) => {}
+                Ok(status) => answers.push((server.clone(), Ok(status))),
+                Err(_) => break,
+            }
+        }
+        answers
     }
 
     /// Like [`Self::status_of_each`], but includes members that the context does not name.

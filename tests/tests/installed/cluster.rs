@@ -210,6 +210,12 @@ async fn with_install(site: &Site) -> Result<()> {
     let load_balancers = site.install(&format!("install --image roadstead:{VERSION}")).await?;
     ensure!(!site.kubectl("-n roadstead get pods -o json")?.contains("--founder"), "a replica may create a second group");
 
+    until("all replicas answer through the load balancer", || async {
+        let answers = site.roadstead("admin status --every-replica")?;
+        (answers.matches("answered by").count() == REPLICAS).then_some(()).context(answers)
+    })
+    .await?;
+
     site.is_refused("join eu-1 --apply", "--agent-may-read-keys")?;
     let pods = site.pods("app.kubernetes.io/instance=roadstead")?;
     let again: Value = serde_json::from_str(&site.roadstead("install --agent-may-read-keys -o json")?)?;

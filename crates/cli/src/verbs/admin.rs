@@ -1,5 +1,6 @@
 //! `admin`: manages the replicas: status, members, leadership, backup and restore.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
@@ -236,17 +237,20 @@ impl StatusVerb {
     }
 
     async fn every(&self, client: &Client) -> Result<(), Failure> {
-        let (mut silent, mut led) = (Vec::new(), false);
+        let (mut silent, mut answers) = (Vec::new(), Vec::new());
         for (address, found) in client.status_of_each().await {
             match found {
-                Ok(status) => {
-                    led |= status.members.iter().any(|member| member.leader);
-                    self.show(&status)?;
-                }
+                Ok(status) => answers.push(self.show(&status).map(|()| status)?),
                 Err(why) => silent.push(format!("{address} did not answer: {why}")),
             }
         }
-        match (silent.is_empty(), led) {
+        let members = || answers.iter().flat_map(|status| &status.members);
+        let missed = members().filter(|member| answers.iter().all(|status| status.member_id != member.id));
+        let missed = Vec::from_iter(BTreeSet::from_iter(missed.map(|member| member.client_address.as_str()))).join(", ");
+        if silent.is_empty() && !missed.is_empty() {
+            print_note!("warning: these replicas are down, or the addresses of your context do not lead to them: {missed}");
+        }
+        match (silent.is_empty(), members().any(|member| member.leader)) {
             (true, true) => Ok(()),
             (true, false) => Err(Error::NoLeader("no replica knows a leader".to_owned()).into()),
             (false, _) => Err(Failure::new(Exit::Unavailable, silent.join("\n"))),
@@ -388,17 +392,11 @@ pub(super) async fn save_backup(client: &Client, path: &Path) -> Result<String, 
     if path.exists() {
         return Err(Failure::usage(format!("{} exists already; choose another file", path.display())));
     }
-    let mut stream = send!(client, "backup", admin, backup, v1::BackupRequest {})?;
     // The state has every tenant's values and encrypted secrets.
     let mut file = WholeFile::begin(path, 0o600).map_err(failed)?;
-    let (mut bytes, mut revision) = (0usize, None);
-    while let Some(message) = stream.message().await.map_err(|error| client.error("backup", error))? {
-        revision = revision.or(message.revision);
-        bytes += message.chunk.len();
-        file.append(&message.chunk).map_err(failed)?;
-    }
+    let content = service_files::download(client, |chunk| file.append(chunk).map_err(failed)).await?;
     file.finish().map_err(failed)?;
-    Ok(format!("{} holds revision {} ({bytes} bytes)\n", path.display(), status::revision(revision.as_ref())))
+    Ok(format!("{} holds {content}\n", path.display()))
 }
 
 impl Restore {
@@ -407,7 +405,7 @@ impl Restore {
         let path = self.file.display().to_string();
         let unreadable = |error| Failure::failed(format!("cannot read {path}: {error}"));
         let mut file: Box<dyn AsyncBufRead + Send + Unpin> = match &self.recovery_key {
-            Some(key) => Box::new(std::io::Cursor::new(service_files::read(&path, key).await?)),
+            Some(key) => Box::new(std::io::Cursor::new(service_files::read(&client, &path, key).await?)),
             None => Box::new(BufReader::new(tokio::fs::File::open(&self.file).await.map_err(unreadable)?)),
         };
         if file.fill_buf().await.map_err(unreadable)?.starts_with(roadstead_seal::file::MAGIC) {

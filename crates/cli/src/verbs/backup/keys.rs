@@ -172,8 +172,11 @@ impl Keys {
     pub(super) fn password(&self, tenant: &v1::Tenant) -> Result<String, Failure> {
         let v1::BackupStatus { store, repository, .. } = status_of(tenant);
         self.stores().find(|(name, ..)| *name == store).and_then(|(.., key)| recover(&repository, key)).ok_or_else(|| {
-            Failure::usage(format!("tenant/{} needs the recovery key of store/{store}", tenant.name))
-                .hint("give its file with --recovery-key")
+            Failure::usage(format!("tenant/{} needs the recovery key of store/{store}", tenant.name)).hint(if self.keys.is_empty() {
+                "give its file with --recovery-key"
+            } else {
+                "the file of --recovery-key has another key"
+            })
         })
     }
 

@@ -3,6 +3,7 @@
 //! Each backup is one file that is encrypted for the store's recovery key. So the writer of backups cannot read earlier ones.
 
 use std::collections::BTreeSet;
+use std::io::Write;
 use std::path::Path;
 
 use roadstead_api::v1;
@@ -26,24 +27,37 @@ fn folder_of(store: &str) -> String {
     format!("{}/{FOLDER}", store.trim_end_matches('/'))
 }
 
-/// Writes a backup into a store, and deletes the expired ones. Returns a line that describes it.
-pub(in crate::verbs) async fn save(client: &Client, store: &v1::BackupStoreSpec, variables: Variables<'_>) -> Result<String, Failure> {
-    let ending = format!("-{}{ENDING}", client.status().await?.group_id);
+/// How the names of a service's backups end.
+async fn own_ending(client: &Client) -> Result<String, Failure> {
+    Ok(format!("-{}{ENDING}", client.status().await?.group_id))
+}
+
+/// Passes a backup on in chunks. Returns its revision and size, for people.
+pub(in crate::verbs) async fn download(client: &Client, mut append: impl FnMut(&[u8]) -> Result<(), Failure>) -> Result<String, Failure> {
     let mut stream = send!(client, "backup", admin, backup, v1::BackupRequest {})?;
-    let (mut plain, mut revision) = (Vec::new(), None);
+    let (mut bytes, mut revision) = (0, None);
     while let Some(message) = stream.message().await.map_err(|error| client.error("backup", error))? {
         revision = revision.or(message.revision);
-        plain.extend_from_slice(&message.chunk);
+        bytes += message.chunk.len();
+        append(&message.chunk)?;
     }
+    Ok(format!("revision {} ({bytes} bytes)", status::revision(revision.as_ref())))
+}
+
+/// Writes a backup into a store, and deletes the expired ones. Returns a line that describes it.
+pub(in crate::verbs) async fn save(client: &Client, store: &v1::BackupStoreSpec, variables: Variables<'_>) -> Result<String, Failure> {
+    let ending = own_ending(client).await?;
+    let mut plain = Vec::new();
+    let content = download(client, |chunk| Ok(plain.write_all(chunk)?)).await?;
     let file = parse_key(&store.recovery_key).and_then(|key| encrypt(PublicKey(key), &plain).ok());
     let file = file.ok_or_else(|| Failure::failed("the store's `recoveryKey` is not a valid key"))?;
     let (location, name) = (folder_of(&store.location), format!("{}{ending}", jiff::Timestamp::now().strftime("%Y%m%dT%H%M%SZ")));
-    let (folder, bytes) = (Folder::at(&location, variables).patient(), file.len());
+    let folder = Folder::at(&location, variables).patient();
     folder.write(&name, file).await?;
     if let Err(failure) = expire(&folder, &name, &ending).await {
         print_note!("warning: old backups stay: {failure}");
     }
-    Ok(format!("{location}/{name} holds revision {} ({bytes} bytes)\n", status::revision(revision.as_ref())))
+    Ok(format!("{location}/{name} holds {content}\n"))
 }
 
 /// Files with another `ending` may be all that is left of a lost service. Files from after the `newest` one had a wrong clock.
@@ -64,17 +78,17 @@ fn expired(names: &BTreeSet<String>) -> impl Iterator<Item = &String> {
 }
 
 /// Reads and decrypts a backup. For the location of a store, the error lists its backups.
-pub(in crate::verbs) async fn read(location: &str, key_file: &Path) -> Result<Vec<u8>, Failure> {
+pub(in crate::verbs) async fn read(client: &Client, location: &str, key_file: &Path) -> Result<Vec<u8>, Failure> {
     let key = super::keys::read(key_file)?;
     let file = match location.rsplit_once('/') {
         _ if Path::new(location).is_file() => std::fs::read(location)?,
         Some((folder, name)) if name.ends_with(ENDING) => Folder::at(folder, &of_environment).patient().read(name).await?,
-        _ => return Err(choose_from(&folder_of(location)).await),
+        _ => return Err(choose_from(&folder_of(location), &own_ending(client).await?).await),
     };
     decrypt(&key, &file).ok_or_else(|| Failure::usage(format!("{location} is damaged, or is not encrypted for {}", key_file.display())))
 }
 
-async fn choose_from(folder: &str) -> Failure {
+async fn choose_from(folder: &str, own_ending: &str) -> Failure {
     let names = match Folder::at(folder, &of_environment).names().await {
         Ok(names) => BTreeSet::from_iter(names.into_iter().filter(|name| name.ends_with(ENDING))),
         Err(failure) => return failure,
@@ -82,9 +96,13 @@ async fn choose_from(folder: &str) -> Failure {
     if names.is_empty() {
         return Failure::new(Exit::NotFound, format!("{folder} has no backups of the service"));
     }
-    let listed = String::from_iter(names.iter().map(|name| format!("\n  {folder}/{name}")));
-    Failure::usage(format!("name one of the store's backups; the newest one is last:{listed}"))
-        .hint("a name has the time in UTC and the id of the service: choose a backup from before the loss")
+    let (own, others): (Vec<_>, Vec<_>) = names.iter().partition(|name| name.ends_with(own_ending));
+    let list = |(title, names): (&str, Vec<&String>)| {
+        (!names.is_empty()).then(|| format!("\n{title}:{}", String::from_iter(names.iter().map(|name| format!("\n  {folder}/{name}")))))
+    };
+    let lists = [("written by the running service", own), ("written by other services, such as a lost one", others)].map(list);
+    Failure::usage(format!("name one of the store's backups{}", String::from_iter(lists.into_iter().flatten())))
+        .hint("each list ends with its newest backup; a name has the time in UTC and the id of the service")
 }
 
 #[cfg(test)]

@@ -76,7 +76,9 @@ async fn replicas(connection: &Connection, bundle: &mut Bundle) -> Result<(Clien
             Ok(status) => {
                 let mut message = DynamicMessage::new(find("AdminService", "GetStatus").output());
                 message.transcode_from(&status).map_err(unreadable)?;
-                statuses.insert(address.clone(), allowed(message)?.json);
+                // Behind a load balancer, replicas share an address.
+                let key = if statuses.contains_key(&address) { format!("{address} {}", status.member_id) } else { address.clone() };
+                statuses.insert(key, allowed(message)?.json);
                 answered.push((address, status));
             }
             Err(why) => bundle.miss(&format!("replica {address}"), &why),
