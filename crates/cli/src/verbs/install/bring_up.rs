@@ -77,9 +77,11 @@ struct Plan {
 }
 
 impl Plan {
-    fn text(&self, record: &Record) -> String {
+    fn text(&self, record: &Record, home: &Home) -> String {
+        let certificates =
+            if home.has_authority() { "Issue or renew certificates with the CA" } else { "Create a new CA and certificates" };
         let steps = [
-            Some(format!("Issue or renew certificates with the CA in {}.", self.pki.display())),
+            Some(format!("{certificates} in {}.", self.pki.display())),
             self.backup.as_ref().map(|file| format!("Back up the service to {}.", file.display())),
             Some(format!("Run three replicas with the image {}. Existing replicas restart one at a time, if they change.", self.image)),
             (!record.is_closed).then(|| "Restart the replicas once, so that none of them can create a second group.".to_owned()),
@@ -125,7 +127,7 @@ impl Install {
         }
         let mut plan = Plan { is_new, ..self.plan(&hub, &record, &home).await? };
         let report = self.steps.report;
-        report.text(&plan.text(&record));
+        report.text(&plan.text(&record, &home));
         if self.steps.dry_run {
             report.text("Nothing was changed (dry run).\n");
         } else {
@@ -187,7 +189,7 @@ impl Install {
         credentials: Option<SecretValues>,
         plan: &mut Plan,
     ) -> Result<(), Failure> {
-        let report = self.steps.report;
+        let (report, may_replace) = (self.steps.report, plan.is_new && store::has_key(&home.pki));
         let secret = home.issue()?;
         // The first credentials are kept for a run that continues this one. Later ones must prove themselves.
         let is_first = hub.read(("v1", "Secret"), STORE_SECRET).await?.is_none();
@@ -226,6 +228,9 @@ impl Install {
              Keep a copy of {} in a safe place: it has {keys}.\n\nNext: {select}roadstead status\n",
             home.pki.display()
         ));
+        if may_replace {
+            print_note!("note: this service is empty. If it replaces a lost one, restore a backup first: see docs/guides/restore.md");
+        }
         plan.server = Some(server);
         Ok(())
     }

@@ -62,18 +62,25 @@ impl Home {
         let context = config.contexts.contains_key(name).then(|| config.context(Some(name), &path)).transpose()?;
         let is_trusted =
             |bundle: &Path| trust.zip(read(bundle).ok()).is_some_and(|(trust, own)| share_an_authority(&trust.authorities, &own));
-        if context.as_ref().is_some_and(|context| !is_trusted(&context.ca)) {
-            let here = if trust.is_some() { "" } else { ", and this cluster has none" };
-            return Err(Failure::usage(format!("your context `{name}` belongs to another placement service{here}"))
-                .hint("check --kube-context")
-                .hint(format!(
-                    "if the cluster is the right one, add --name with another name, or run: roadstead config delete-context {name}"
-                )));
+        let usual = context.as_ref().and_then(|it| Some(it.ca.parent()?.to_owned())).unwrap_or(path.with_file_name(name).join("pki"));
+        if context.is_some_and(|context| !is_trusted(&context.ca)) {
+            let (here, replace) = match trust {
+                Some(_) => ("", format!("to give up the context, run `roadstead config delete-context {name}`")),
+                None => (
+                    ", and this cluster has none",
+                    format!("if that service is lost, run `roadstead config delete-context {name}`, and add --pki {}", usual.display()),
+                ),
+            };
+            let failure = Failure::usage(format!("your context `{name}` belongs to another placement service{here}"));
+            return Err(failure.hint("check --kube-context").hint(replace).hint("for a second service, add --name with another name"));
         }
-        let usual = context.and_then(|context| Some(context.ca.parent()?.to_owned())).unwrap_or(path.with_file_name(name).join("pki"));
         let pki = std::path::absolute(pki.unwrap_or(&usual))?;
         trust.map_or(Ok(()), |trust| check_folder(&pki, trust))?;
         Ok(Self { name: name.to_owned(), pki, config: path })
+    }
+
+    pub(super) fn has_authority(&self) -> bool {
+        Store::open(&self.pki).is_ok()
     }
 
     /// Creates the authority and the certificates that are missing, and renews those that are due. Returns the Secret for the cluster.

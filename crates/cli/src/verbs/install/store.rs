@@ -27,6 +27,11 @@ pub(super) fn read_credentials(file: &str) -> Result<SecretValues, Failure> {
     values.and_then(|it| roadstead_wire::setup::check_credentials(&it).map(|()| it)).map_err(|why| Failure::usage(format!("{file} {why}")))
 }
 
+/// Whether an installation with this folder of the CA has had a store.
+pub(super) fn has_key(pki: &Path) -> bool {
+    pki.join(KEY_FILE).exists()
+}
+
 pub(super) fn secret(credentials: &SecretValues) -> serde_json::Value {
     manifests::secret(STORE_SECRET, credentials.expose().clone())
 }
@@ -56,7 +61,7 @@ pub(super) async fn check(client: &Client, location: &str, is_upgraded: bool) ->
 /// of the CA has the store's recovery key.
 pub(super) async fn declare(client: &Client, location: &str, is_asked: bool, pki: &Path) -> Result<bool, Failure> {
     let (known, key_file) = (declared(client).await?, pki.join(KEY_FILE));
-    let own_key = (known.is_none() || key_file.exists()).then(|| keys::public_key(&key_file)).transpose()?;
+    let own_key = (known.is_none() || has_key(pki)).then(|| keys::public_key(&key_file)).transpose()?;
     let spec =
         known.clone().unwrap_or_else(|| v1::BackupStoreSpec { recovery_key: own_key.clone().unwrap_or_default(), ..Default::default() });
     let has_key = own_key.as_ref() == Some(&spec.recovery_key);
