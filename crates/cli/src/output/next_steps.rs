@@ -10,10 +10,25 @@ pub fn after(object: &Object) -> String {
     match object {
         Object::Tenant(tenant) => for_tenant(tenant),
         Object::Cluster(cluster) => {
-            for_removals(cluster) + &for_sleepers(cluster) + &for_network_policies(cluster) + &for_settings(cluster)
+            [for_silence, for_removals, for_sleepers, for_network_policies, for_settings].map(|steps| steps(cluster)).concat()
         }
         Object::Policy(_) | Object::Pool(_) | Object::Window(_) | Object::Store(_) | Object::Class(_) => String::new(),
     }
+}
+
+fn for_silence(v1::Cluster { name, status, .. }: &v1::Cluster) -> String {
+    let next = match status {
+        Some(status) if status.silent => format!(
+            "if the cluster runs, read its agent's log. If the cluster is lost, plan a failover, which changes nothing yet:\n  \
+             kubectl -n roadstead-system logs -l app.kubernetes.io/name=roadstead-agent --tail=-1\n  roadstead plan failover {name}"
+        ),
+        Some(status) if status.no_capacity && !status.has_agent => format!(
+            "no agent has reported yet. Join the cluster, or check the pods of the agent that has joined:\n  \
+             roadstead join {name} --from-service --apply --image IMAGE\n  kubectl -n roadstead-system get pods"
+        ),
+        Some(_) | None => return String::new(),
+    };
+    format!("\nNext: {next}\n")
 }
 
 fn for_settings(v1::Cluster { name, status, .. }: &v1::Cluster) -> String {
@@ -139,6 +154,13 @@ mod tests {
         let trouble = trouble.map(|kind| v1::Trouble { kind: kind.into(), ..v1::Trouble::default() });
         let status = v1::TenantStatus { phase: phase.into(), trouble, ..v1::TenantStatus::default() };
         Object::Tenant(Box::new(v1::Tenant { name: "acme".to_owned(), status: Some(status), ..v1::Tenant::default() }))
+    }
+
+    #[test]
+    fn a_silent_cluster_leads_to_a_failover() {
+        let status = Some(v1::ClusterStatus { silent: true, ..Default::default() });
+        let cluster = v1::Cluster { name: "eu-1".to_owned(), status, ..Default::default() };
+        assert!(after(&Object::Cluster(cluster.into())).ends_with("roadstead plan failover eu-1\n"));
     }
 
     #[test]

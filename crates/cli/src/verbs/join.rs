@@ -40,7 +40,7 @@ use crate::pki::{Role, Store, Subject};
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   # all clusters, with the settings in `spec.agent` of their documents
-  roadstead join --all --apply --moves
+  roadstead join --all --apply --moves --image example.com/roadstead:1
   # print the manifests, for kubectl apply -f
   roadstead join eu-1 -f examples/classes.yaml > agent.yaml
   # the same without a new token
@@ -221,6 +221,11 @@ impl Join {
             // Only an existing agent has addresses.
             if servers.is_empty() {
                 print_notes(propose(kube, &settings).await);
+                if settings.image.is_none() {
+                    print_note!(
+                        "warning: the agent starts only if the nodes have the image {IMAGE}; add --image with your registry's image"
+                    );
+                }
             }
         }
         let certificate = self.certificate(&cluster, kube.as_ref(), &settings).await?;

@@ -136,12 +136,6 @@ fn summary(plan: &v1::Plan) -> String {
         lines.push(("Soak time", duration_from_wire(&spec.soak.unwrap_or_default()).to_string()));
     }
     lines.push(("Budget", budget(spec.budget.unwrap_or_default().into())));
-    if spec.kind() == v1::PlanKind::Failover && plan.staying.iter().any(|stays| StayCause::of(&stays.why) != Some(StayCause::RunsElsewhere))
-    {
-        let flag = if has_backups(plan) { "--restore or --accept-loss" } else { "--accept-loss" };
-        let note = format!("moves of the tenants below `Staying` happen only with {flag}; the clusters are shown after the listed moves");
-        lines.push(("Note", note));
-    }
     lines.extend(plan.notes.iter().map(|note| ("Note", note.clone())));
     let lines = lines.into_iter().filter(|(_, value)| !value.is_empty()).map(|(heading, value)| format!("{heading:<12}{value}\n"));
     format!("{}\n{}", paint(&title, Paint::Bold, colour()), lines.collect::<String>())
@@ -226,8 +220,8 @@ fn staying(plan: &v1::Plan, max_rows: usize) -> String {
         plan.staying.iter().partition(|stays| StayCause::of(&stays.why) == Some(StayCause::RunsElsewhere));
     let count = (plan.totals.unwrap_or_default().staying as usize).max(plan.staying.len()) - elsewhere.len();
     let title = match kind_of(plan) {
-        v1::PlanKind::Failover if has_backups(plan) => "Staying, unless they are restored or their loss is accepted",
-        v1::PlanKind::Failover => "Staying, unless their loss is accepted",
+        v1::PlanKind::Failover if has_backups(plan) => "Staying behind, unless you apply the plan with --restore or --accept-loss",
+        v1::PlanKind::Failover => "Staying behind, unless you apply the plan with --accept-loss",
         _ => "Staying",
     };
     let lists =
