@@ -75,6 +75,10 @@ fn check_documents(run: impl Fn(&[&str]) -> Result<String>, expected: &Path) -> 
         let found = json(&run(&["get", kind, "-o", "json"])?)?;
         check_contains(&found, &read_json(&expected.join(format!("{kind}.json")))?, kind)
     })?;
+    if expected.join("bucket.json").exists() {
+        check_contains(&json(&run(&["get", "store", "bucket", "-o", "json"])?)?, &read_json(&expected.join("bucket.json"))?, "bucket")?;
+        ensure!(run(&["get", "store", "bucket"])?.contains("(given)"), "the store has lost its credentials");
+    }
     check_usage(run, expected)
 }
 

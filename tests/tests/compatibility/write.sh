@@ -78,7 +78,11 @@ echo "written by cloned" > "$(echo dev/clusters/*/tenants/*cloned*/volumes/data)
 "$roadstead" delete tenant deleted --wait
 retry "$roadstead" move moved --soak 30d --watch
 retry has_spare
+"$roadstead" get store local -o json | jq '.metadata = {name: "bucket"} | .spec.location = "s3:s3.example/tenants"' | "$roadstead" apply -f -
+printf 'AWS_ACCESS_KEY_ID=example\nAWS_SECRET_ACCESS_KEY=example\n' > bucket.env
+"$roadstead" secret set store/bucket --from-env-file bucket.env
 expect dev
+"$roadstead" get store bucket -o json > expected/dev/bucket.json
 stop
 
 # The data folder of a replica with each log backend: a snapshot and later log entries, with the fleet of the examples.
@@ -109,6 +113,7 @@ for log in sled redb; do
   "$roadstead" delete tenant purged --purge
   # A restore into a new group continues at that group's time, and must keep this month for as long as the authority is valid.
   "$roadstead" get policy/default -o json | jq '.spec.usageMonths = 120' | "$roadstead" apply -f -
+  "$roadstead" get cluster own-fra-2 -o json | jq '.spec.agent = {otherStorage: "gp3"}' | "$roadstead" apply -f -
   "$roadstead" cordon own-fra-2
   "$roadstead" join own-fra-1 > /dev/null
   "$roadstead" place waiting --owner acme --class warehouse@1.1.0 --region nowhere --label plan=trial

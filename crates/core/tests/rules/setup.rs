@@ -1,5 +1,6 @@
 //! Settings of agents, and which clusters get the credentials of stores.
 
+use proptest::prelude::*;
 use roadstead_core::model::backup::BackupCommand;
 use roadstead_core::model::setup::MAX_COPIES;
 use roadstead_core::model::{Ask, Command, FeatureLevel};
@@ -51,6 +52,46 @@ fn later_clusters_with_movers_get_the_present_credentials_from_a_cluster_that_ha
     fleet.must(put_bucket());
     assert_eq!(holders(&fleet), [0; 0]);
     fleet.check();
+}
+
+/// What a cluster's agent would report now, if it has the credentials.
+fn copies_from(fleet: &Fleet, number: u8) -> Option<Ask> {
+    let (_, wanted) = intent(fleet, &format!("k{number}")).filter(|(has_copy, _)| *has_copy)?;
+    Some(share_credentials(number, fleet.state.credentials_of(&name("bucket"))?.version, &wanted))
+}
+
+proptest! {
+    /// Cluster 0 has no movers. Reports arrive late, also after new credentials.
+    #[test]
+    fn credentials_reach_every_cluster_with_movers_or_are_asked_for_again(steps in prop::collection::vec((0..5, 0..5u8), 0..40)) {
+        let (mut fleet, mut late) = (Fleet::at_newest_level(), Vec::new());
+        fleet.must(put_bucket());
+        for (step, number) in steps {
+            let own = name(&format!("k{number}"));
+            let ask = match step {
+                0 if fleet.state.cluster(own.as_str()).is_none() => {
+                    add_keyed_cluster(&mut fleet, number, number != 0);
+                    None
+                }
+                1 => Some(Ask::DeleteCluster { name: own, forget: false }),
+                2 => first_recipients(&fleet.state, &name("bucket")).ok().map(|keys| give_credentials(&[keys[0].0[0]])),
+                3 => late.pop(),
+                _ => {
+                    late.extend(copies_from(&fleet, number));
+                    None
+                }
+            };
+            ask.map(|ask| fleet.ask(ask));
+            fleet.check();
+            prop_assert!(!holders(&fleet).contains(&0));
+        }
+        if let Some(ask) = (0..5).find_map(|number| copies_from(&fleet, number)) {
+            fleet.must(ask);
+        }
+        if let Some(given) = fleet.state.credentials_of(&name("bucket")) {
+            prop_assert_eq!(clusters_without(&fleet.state, given).next().is_some(), is_out_of_reach(&fleet.state, given));
+        }
+    }
 }
 
 #[test]
