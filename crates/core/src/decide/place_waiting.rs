@@ -11,7 +11,7 @@ use super::working_copy::Counted;
 use super::{WorkingCopy, headroom_to_keep};
 use crate::model::{ClusterId, Command, FeatureLevel, Share, Tenant, TenantId, Timestamp};
 use crate::rules::group::{RestoredGroups, with_room_for};
-use crate::rules::quota_reason;
+use crate::rules::{quota_reason, where_restorable};
 use crate::schedule::{Cause, Reason};
 use crate::state::{PendingKey, State, pending_key};
 
@@ -124,7 +124,11 @@ impl WorkingCopy {
     fn try_to_place(&mut self, state: &State, tenant: &Tenant, companions: &[Tenant], reasons: &mut usize) -> Option<Command> {
         let (residents, survive) = (self.proposed.combined_with(state), headroom_to_keep(state, tenant));
         let spec = with_room_for(state, (&self.ledger, &residents), &tenant.spec, companions);
-        let decision = spec.and_then(|spec| admission::place(&mut self.cache, &self.ledger, &residents, &spec, survive));
+        let decision = spec.and_then(|spec| {
+            where_restorable(state, tenant, &residents, |residents| {
+                admission::place(&mut self.cache, &self.ledger, residents, &spec, survive)
+            })
+        });
         if let Some(key) = pending_key(tenant) {
             self.waiting.refused.insert(key, decision.as_ref().err().map_or(&[], |unplaceable| &unplaceable.reason));
         }

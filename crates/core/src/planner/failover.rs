@@ -10,6 +10,7 @@ use crate::model::{ClusterId, Name, Owner, ShardId, Share, Tenant, TenantId, Ten
 use crate::rules::group::{RestoredGroups, with_room_for};
 use crate::rules::migration::{has_data, surviving_copies, volume_bytes};
 use crate::rules::spare::yielding_spares;
+use crate::rules::where_restorable;
 use crate::schedule::{self, PlacementCache, describe_reason};
 use crate::state::State;
 
@@ -88,7 +89,9 @@ impl<'a> Survivors<'a> {
         let name = |cluster| self.state.cluster_name(cluster).to_owned();
         let limited = with_room_for(self.state, (ledger, &*self), spec, companions);
         let placement = limited
-            .and_then(|limited| schedule::place(cache, ledger, &*self, &limited))
+            .and_then(|limited| {
+                where_restorable(self.state, tenant, &*self, |residents| schedule::place(cache, ledger, residents, &limited))
+            })
             .map_err(|none| describe_reason(&none.reason, &name))?;
         ledger.add(spec, Share::Full, placement.cluster, placement.shard);
         self.state.add_share_after_loss(ledger, tenant, placement.cluster);

@@ -40,6 +40,7 @@ pub mod spare;
 pub(crate) mod token;
 pub mod setup;
 mod backup_policy;
+mod restorable;
 
 pub(crate) use backup_policy::{check_backup_policy, check_backups_supported, check_recovery_supported};
 pub mod intent;
@@ -64,6 +65,7 @@ pub(crate) use quota::{check_quota, check_quota_with};
 pub(crate) use reports::{
     changes_short_volumes, check_details, check_entry, check_growth, check_notices, check_observation, check_volumes, facts_after,
 };
+pub(crate) use restorable::where_restorable;
 pub(crate) use restore::{
     check_fence, ends_wait_for_orders, has_later_epoch, has_moved, has_waiver, is_newer_place, is_restoring, may_be_adopted, moving_after,
     purges_forgotten_write,

@@ -7,7 +7,7 @@ use roadstead_core::model::backup::RestoreStage::{Aborted, Done, Save, Write};
 use roadstead_core::model::backup::{
     BackupCommand, CANNOT_SAVE, Cause, Consistency, FINDS_OWN_VOLUMES, HAS_LATER_EPOCH, NewTenant, News, Point, Repository, Source,
 };
-use roadstead_core::model::migration::{MoveOptions, Stage};
+use roadstead_core::model::migration::{MoveOptions, MoverSupport, Stage};
 use roadstead_core::model::notice::NoticeKind;
 use roadstead_core::model::orphans::OrphansReport;
 use roadstead_core::model::plan::{PlanControl, Purpose};
@@ -103,6 +103,24 @@ fn a_failover_restores_tenants_with_a_backup_even_if_they_must_wait_for_room() {
         let restore = restore_of(&fleet, "a");
         assert_eq!((restore.point, restore.stage, restore.saved_in), (point, Write, None));
         assert_eq!(["a", "bare"].map(|tenant| home_of(&fleet, tenant) == "c0"), [false, true]);
+    }
+}
+
+#[test]
+fn a_failover_prefers_a_cluster_that_can_write_the_backup() {
+    for (must_wait, able, expected) in [(false, "c3", "c3"), (true, "c3", "c3"), (false, "none", "c2")] {
+        let (mut fleet, _) = saved();
+        for other in ["c1", "c2", "c3"] {
+            let problem = if other == able { "" } else { "not allowed" }.to_owned();
+            fleet.must(copy_report(other, Some(MoverSupport { problem, ..MoverSupport::default() }), Vec::new()));
+            fleet.must(Ask::CordonCluster { name: name(other), cordoned: must_wait });
+        }
+        fail_over(&mut fleet);
+        for other in ["c1", "c2", "c3"] {
+            fleet.must(Ask::CordonCluster { name: name(other), cordoned: false });
+        }
+        act(&mut fleet);
+        assert_eq!(home_of(&fleet, "a"), expected);
     }
 }
 
