@@ -24,6 +24,7 @@ async fn a_sleeper_loses_no_request_through_outages_a_move_and_a_roll_out() -> R
     shop.takes_a_spare().await.context("sign-up")?;
     shop.sleeps_and_wakes().await.context("sleep")?;
     shop.wakes_without_service_and_with_new_agent_and_gate().await.context("outage")?;
+    shop.gets_its_policy_back_with_a_new_gate().await.context("deleted gate")?;
     shop.wakes_in_order_if_its_agent_ends_while_it_falls_asleep().await.context("interrupted sleep")?;
     shop.moves_without_waking().await.context("move")?;
     shop.is_served_as_canary_of_a_broken_version().await.context("failed roll-out")?;
@@ -137,6 +138,18 @@ impl Shop {
             self.order().await?;
         }
         self.clusters.group.resume(1)
+    }
+
+    /// As after the deletion of the gate's namespace, and another `join`.
+    async fn gets_its_policy_back_with_a_new_gate(&mut self) -> Result<()> {
+        let policies = || self.kubectl(&["get", "networkpolicies", "--namespace=roadstead-gates", "--output=name"]);
+        let before = policies()?;
+        self.kubectl(&["delete", "networkpolicies", "--all", "--namespace=roadstead-gates"])?;
+        self.kubectl(&["delete", "deployment/roadstead-gate", "--namespace=roadstead-gates", "--cascade=foreground"])?;
+        until("all policies are back", || async { policies().ok().filter(|now| *now == before).context("one is missing") }).await?;
+        self.kubectl(&["rollout", "status", "deployment/roadstead-gate", "--namespace=roadstead-gates"])?;
+        self.clusters.put_to_sleep(&[SHOP]).await?;
+        self.order().await
     }
 
     async fn wakes_in_order_if_its_agent_ends_while_it_falls_asleep(&mut self) -> Result<()> {

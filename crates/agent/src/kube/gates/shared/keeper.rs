@@ -18,7 +18,7 @@ use tracing::warn;
 
 use super::blocks;
 use super::connection::attend;
-use super::objects::{MANAGED_BY, SLICE_MANAGER, apply, delete, read_slice, slice_body};
+use super::objects::{MANAGED_BY, SLICE_MANAGER, apply, apply_for_uid, delete, read_slice, slice_body};
 use super::state::{Board, GatePod, SliceId, State};
 use crate::interpreter::Failed;
 use crate::kube::actions::Writer;
@@ -136,9 +136,11 @@ async fn keep_workload(writer: &Writer, board: &Board) {
         if !workload.is_empty() && !is_kept {
             let applied = async {
                 writer.copy_pull_secret(GATE_NAMESPACE).await?;
+                let mut last_uid = String::new();
                 for object in &workload {
-                    apply(&writer.client, object).await?;
+                    last_uid = apply_for_uid(&writer.client, object).await?;
                 }
+                board.lock().uid = last_uid;
                 Ok::<_, Failed>(())
             };
             let problem = applied.await.err().map(|error| format!("{error}; {NEEDS_JOIN}"));

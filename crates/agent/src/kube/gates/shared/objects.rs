@@ -157,8 +157,14 @@ fn api_of<'a>(client: &Client, body: &'a Value) -> (Api<DynamicObject>, &'a str,
 
 /// Applies an object that the store does not keep.
 pub(crate) async fn apply(client: &Client, body: &Value) -> Result<(), Failed> {
+    apply_for_uid(client, body).await.map(drop)
+}
+
+pub(super) async fn apply_for_uid(client: &Client, body: &Value) -> Result<String, Failed> {
     let (api, name, what) = api_of(client, body);
-    call(&what, api.patch(name, &PatchParams::apply(MANAGER).force(), &Patch::Apply(body))).await.map(drop)
+    call(&what, api.patch(name, &PatchParams::apply(MANAGER).force(), &Patch::Apply(body)))
+        .await
+        .map(|it| it.metadata.uid.unwrap_or_default())
 }
 
 pub(crate) async fn delete(client: &Client, body: &Value) -> Result<(), Failed> {

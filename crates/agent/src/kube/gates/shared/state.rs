@@ -115,6 +115,8 @@ pub(crate) struct State {
     pub(super) used: BTreeSet<TenantId>,
     /// The objects of the gate itself; empty until a tenant needs it.
     pub(super) workload: Vec<Value>,
+    /// The UID of the gate's Deployment; empty until it is applied. It changes if the namespace was deleted, with the tenants' policies in it.
+    pub(crate) uid: String,
     pub(crate) proof: Proof,
     /// See [`blocks`]. It is known before anything is listed.
     pub(super) needs_blocks: bool,

@@ -105,6 +105,8 @@ struct Sharing {
     partly_started: PartlyStarted,
     /// The rendering for which the policies and origins exist, and since when.
     prepared: Option<(Arc<Rendered>, Instant)>,
+    /// The UID of the gate at the last step.
+    gate_uid: String,
     /// Since when the slices have waited for a request through the entry, and when they were last withdrawn for lack of one.
     unproved: Option<Instant>,
     refuted: Option<Instant>,

@@ -26,7 +26,7 @@ use crate::kube::object::managed_fields::MANAGER;
 
 /// How long the entry may need to send a request to the gate, and the pause before another attempt.
 const PROOF: (Duration, Duration) = (Duration::from_secs(20), Duration::from_secs(1800));
-/// The annotation of the tenant's policy with a digest of all objects that the gate needs. It is written last.
+/// The annotation of the tenant's policy with a digest of all objects that the gate needs, and then the gate's UID. It is written last.
 const PREPARED: &str = "roadstead.dev/prepared";
 
 impl Task {
@@ -106,7 +106,9 @@ impl Task {
         let rendered = work.desired.rendered.as_ref().map_err(errors::retry)?;
         let has_objects =
             work.has_shared_gate() && plan.objects.iter().all(|it| !it.id.name.starts_with(GATE_ORIGIN) || work.live(&it.id).is_some());
-        self.sharing.prepared.take_if(|(known, _)| !Arc::ptr_eq(known, rendered) || !has_objects);
+        let is_other_gate =
+            std::mem::replace(&mut self.sharing.gate_uid, self.shared.read(|gate| gate.uid.clone())) != self.sharing.gate_uid;
+        self.sharing.prepared.take_if(|(known, _)| !Arc::ptr_eq(known, rendered) || !has_objects || is_other_gate);
         self.sharing.refuted.take_if(|at| at.elapsed() >= PROOF.1);
         let has_other_ports = || plan.services.iter().any(|it| led.contains(&it.id) && !work.is_service_current(&it.id));
         let is_outdated = (self.sharing.prepared.is_none() || self.sharing.entered.is_none())
@@ -173,10 +175,11 @@ impl Task {
         let of_gate = gate_policies((&work.namespace, &uid), ports, &routes);
         let mut of_tenant = tenant_policy((&work.namespace, &id.to_string()), ports, &routes);
         let all = json!([of_gate[0], of_tenant, Vec::from_iter(origins().map(|it| &it.body).chain(&of_gate[1..]))]).to_string();
-        let (digest, known) = (blake3::hash(all.as_bytes()).to_hex().to_string(), work.live(&marker));
+        let (digest, known) = (format!("{}{}", blake3::hash(all.as_bytes()).to_hex(), self.sharing.gate_uid), work.live(&marker));
         // Otherwise a new agent would write the objects of all sleepers at once.
-        if known.is_some_and(|live| live.managed.to_value()["metadata"]["annotations"][PREPARED] == digest)
-            && origins().all(|it| work.live(&it.id).is_some())
+        if known.is_some_and(|live| {
+            live.managed.to_value()["metadata"]["annotations"][PREPARED].as_str().is_some_and(|it| it.starts_with(&digest))
+        }) && origins().all(|it| work.live(&it.id).is_some())
         {
             return Ok(());
         }
