@@ -19,9 +19,9 @@ use crate::output::{print_note, status};
 /// The folder in the store. The name of a tenant's repository has a dot, so it never has this name.
 const FOLDER: &str = "roadstead-service";
 const ENDING: &str = ".backup";
-/// The lengths of the starts of names that give the hour and the day, each with how many of them keep their last backup. Periods without a
-/// backup do not count, so no clock can make all backups expire.
-const KEPT: [(usize, usize); 2] = [("20270105T12".len(), 24), ("20270105".len(), 14)];
+/// The lengths of the starts of names that give the second, the hour and the day, each with how many of them keep their last backup. Periods
+/// without a backup do not count, so no clock can make all backups expire.
+const KEPT: [(usize, usize); 3] = [("20270105T120000".len(), 24), ("20270105T12".len(), 24), ("20270105".len(), 14)];
 
 fn folder_of(store: &str) -> String {
     format!("{}/{FOLDER}", store.trim_end_matches('/'))
@@ -110,12 +110,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_backups_of_24_hours_and_14_days_stay() {
+    fn the_newest_24_backups_and_the_last_ones_of_24_hours_and_14_days_stay() {
         let hours = (1..=20).flat_map(|day| (0..24).map(move |hour| format!("202701{day:02}T{hour:02}")));
         let names: BTreeSet<String> = hours.flat_map(|hour| ["00", "30"].map(|minute| format!("{hour}{minute}00Z-1{ENDING}"))).collect();
         let gone: BTreeSet<&String> = expired(&names).collect();
         let kept = names.iter().filter(|name| !gone.contains(name)).map(|name| &name[6..13]);
-        let expected = (7..20).map(|day| format!("{day:02}T2330")).chain((0..24).map(|hour| format!("20T{hour:02}30")));
+        let newest = (12..24).flat_map(|hour| ["00", "30"].map(|minute| format!("20T{hour}{minute}")));
+        let expected = (7..20).map(|day| format!("{day:02}T2330")).chain((0..12).map(|hour| format!("20T{hour:02}30"))).chain(newest);
         assert_eq!(Vec::from_iter(kept), Vec::from_iter(expected));
     }
 }
