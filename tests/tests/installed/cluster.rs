@@ -8,7 +8,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use roadstead_tests::group::binary;
-use roadstead_tests::process::until;
+use roadstead_tests::process::{Process, until};
 use roadstead_tests::testbed::{CertManager, GUEST_IMAGE, LoadBalancer, S3Server, STORAGE_CLASS, WholeCluster, programs, search_path};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -269,6 +269,15 @@ async fn restore_from_store(site: &Site, location: &str) -> Result<()> {
     })
     .await?;
     ensure!(secret()? == working, "the wrong credentials have stayed");
+    let log = site.home.path().join("install.log");
+    let mut interrupted = Process::start("install", &mut site.command("install --store-credentials wrong.env")?, &log)?;
+    until("install shows the bucket's refusal", || async {
+        let shown = std::fs::read_to_string(&log)?;
+        (shown.contains("change secret/roadstead-store") && shown.contains("its log says: error")).then_some(()).context(shown)
+    })
+    .await?;
+    interrupted.terminate()?;
+    ensure!(secret()? == working, "the wrong credentials have stayed after an interruption");
     site.roadstead("install --store-credentials bucket.env")?;
     site.write("later.yaml", CLASS.replace("small", "later"))?;
     site.roadstead("apply -f later.yaml")?;

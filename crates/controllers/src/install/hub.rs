@@ -1,7 +1,7 @@
 //! Reads and writes the cluster that runs the placement service, with the caller's kubeconfig.
 
-use k8s_openapi::api::core::v1::Secret;
-use kube::api::{Api, ApiResource, DeleteParams, DynamicObject, GroupVersionKind, ListParams};
+use k8s_openapi::api::core::v1::{Pod, Secret};
+use kube::api::{Api, ApiResource, DeleteParams, DynamicObject, GroupVersionKind, ListParams, LogParams};
 use roadstead_client::ErrorKind;
 use serde_json::{Value, json};
 
@@ -60,6 +60,13 @@ impl Hub<'_> {
     pub async fn delete(&self, kind: Kind<'_>, name: &str) -> Result<(), Error> {
         let deleted = self.api(kind).delete(name, &DeleteParams::foreground()).await;
         deleted.map(drop).map_err(|error| failed(&format!("delete {}/{name}", kind.1), &error))
+    }
+
+    /// The last error in the end of a pod's log, for people.
+    pub async fn last_error(&self, pod: &Value) -> Option<String> {
+        let (pods, params) =
+            (Api::<Pod>::namespaced(self.0.client.clone(), NAME), LogParams { tail_lines: Some(10), ..LogParams::default() });
+        Some(pods.logs(pod["metadata"]["name"].as_str()?, &params).await.ok()?.lines().rfind(|line| line.starts_with("error"))?.to_owned())
     }
 
     /// The pods of the replicas ([`NAME`]), the portal or the relay.

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use futures::future::OptionFuture;
 use roadstead_client::Client;
 use roadstead_controllers::install::hub::Hub;
 use roadstead_controllers::install::manifests::{
@@ -22,7 +23,7 @@ use super::certificates::{self, Home};
 use super::steps::{Steps, shown};
 use super::store;
 use crate::connection::unattended;
-use crate::failure::Failure;
+use crate::failure::{Exit, Failure};
 use crate::output::print_note;
 use crate::verbs::admin::save_backup;
 
@@ -126,6 +127,11 @@ impl Install {
             store::check(&client, location, self.settings.image.is_some()).await?;
         }
         let mut plan = Plan { is_new, ..self.plan(&hub, &record, &home).await? };
+        if let Some(new) = credentials.as_ref().map(store::secret) {
+            let old = hub.read(("v1", "Secret"), STORE_SECRET).await?;
+            let verb = old.map_or(Some("create"), |old| (old["data"] != new["data"]).then_some("change"));
+            plan.changes.extend(verb.map(|verb| format!("{verb} secret/{STORE_SECRET}")));
+        }
         let report = self.steps.report;
         report.text(&plan.text(&record, &home));
         if self.steps.dry_run {
@@ -229,13 +235,14 @@ impl Install {
             home.pki.display()
         ));
         if may_replace {
-            print_note!("note: this service is empty. If it replaces a lost one, restore a backup first: see docs/guides/restore.md");
+            print_note!("note: this service is empty. If it replaces a lost one, restore a backup first: see docs/guides/replace-hub.md");
         }
         plan.server = Some(server);
         Ok(())
     }
 
-    /// Waits for a first backup. If that fails with new credentials, the earlier ones return. Returns whether `home` has the recovery key.
+    /// Waits for a first backup. If that fails or is interrupted with new credentials, the earlier ones return. Returns
+    /// whether `home` has the recovery key.
     async fn schedule_backups(
         &self,
         hub: &Hub<'_>,
@@ -257,16 +264,19 @@ impl Install {
         let has_key = store::declare(client, location, is_asked, &home.pki).await?;
         let earlier = hub.read(("v1", "Secret"), STORE_SECRET).await?.filter(|_| credentials.is_some());
         write(hub, credentials.as_ref().map(store::secret)).await?;
-        let Err(failure) = self.roll_out(hub, manifests::backup(record)).await else { return Ok(has_key) };
-        let failure =
-            failure.hint(format!("if the pod runs, its log says why it cannot write a backup: kubectl -n {NAME} logs deployment/{BACKUP}"));
+        let result = tokio::select! {
+            result = self.roll_out(hub, manifests::backup(record)) => result,
+            _ = tokio::signal::ctrl_c() => Err(Failure::new(Exit::Interrupted, "interrupted")),
+            () = crate::signals::terminated() => Err(Failure::new(Exit::Interrupted, "terminated")),
+        };
+        let Err(failure) = result else { return Ok(has_key) };
         let Some(mut earlier) = earlier else { return Err(failure) };
         let Some(mut secret) = credentials.as_ref().map(store::secret).filter(|new| new["data"] != earlier["data"]) else {
             return Err(failure);
         };
         secret["data"] = earlier["data"].take();
-        write(hub, [secret]).await?;
-        Err(failure.hint("the earlier credentials are in use again"))
+        write(hub, [secret].into_iter().chain(manifests::backup(record))).await?;
+        Err(failure.hint("the earlier credentials are in use again within two minutes"))
     }
 
     /// Writes objects, and waits until all pods of the workloads among them are up to date and ready.
@@ -280,7 +290,10 @@ impl Install {
                 for pod in Vec::from_iter(progress::stuck(&workload, &pods)) {
                     hub.delete(("v1", "Pod"), pod).await?;
                 }
-                progress::waits_for(&workload, &pods).map_or(Ok(()), |why| Err(Failure::failed(why).hint(hint)))
+                let Some(why) = progress::waits_for(&workload, &pods) else { return Ok(()) };
+                // This pod runs, but is not ready, while the bucket refuses its backups.
+                let log = OptionFuture::from(pods.first().filter(|_| name == BACKUP).map(|pod| hub.last_error(pod))).await.flatten();
+                Err(Failure::failed(log.map_or(why.clone(), |line| format!("{why}; its log says: {line}"))).hint(hint))
             };
             self.steps.wait_for(&shown((kind, name)), check).await?;
         }
