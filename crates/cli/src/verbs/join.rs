@@ -16,7 +16,7 @@ use roadstead_controllers::join::cluster::{KubeCluster, WriteResult};
 use roadstead_controllers::join::detect::detect;
 use roadstead_controllers::join::issuers::{Issuers, issuers};
 use roadstead_controllers::join::moves::CopySettings;
-use roadstead_controllers::join::names::{AGENT, IMAGE, TOKEN_SECRET};
+use roadstead_controllers::join::names::{AGENT, IMAGE, NAMESPACE, TOKEN_SECRET};
 use roadstead_controllers::join::needs::{ClassNeeds, KnownClasses};
 use roadstead_controllers::join::proposals::propose;
 use roadstead_controllers::join::rule::Rule;
@@ -200,7 +200,7 @@ impl Join {
             false => None,
         };
         if let Some(kube) = &kube {
-            Hub(kube).check_agent_is_allowed().await?;
+            self.check_target(&cluster, kube).await?;
         }
         let MergedSettings { mut settings, mut kept, servers, region } = self.merged_settings(&cluster, kube.as_ref(), documents).await?;
         let mut needed = self.class_needs(documents, settings.privileged).await?;
@@ -239,6 +239,24 @@ impl Join {
             }
             None => self.print(&agent),
         }
+    }
+
+    async fn check_target(&self, cluster: &str, kube: &KubeCluster) -> Result<(), Failure> {
+        Hub(kube).check_agent_is_allowed().await?;
+        if kube.read("v1", "Namespace", NAMESPACE).await?.is_some_and(|it| it["metadata"]["deletionTimestamp"].is_string()) {
+            let failure = Failure::failed(format!("namespace/{NAMESPACE} is being deleted, and the agent with it"));
+            return Err(failure.hint(
+                "wait until it is gone, and join with the flags of all earlier joins, such as --image, --moves and --cluster-issuer",
+            ));
+        }
+        // Without --anew, the existing Deployment says to which cluster the context leads.
+        if self.anew && self.asks_service(None) {
+            let (uid, declared) = (kube.uid().await?, self.connection.connect()?.clusters(false).await?);
+            if let Some(other) = declared.iter().find(|it| it.name != cluster && it.spec.as_ref().is_some_and(|spec| spec.uid == uid)) {
+                return Err(Failure::failed(format!("this is cluster/{}, not cluster/{cluster}", other.name)).hint("check --kube-context"));
+            }
+        }
+        Ok(())
     }
 
     fn print(&self, agent: &AgentSpec) -> Result<(), Failure> {

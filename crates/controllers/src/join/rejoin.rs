@@ -55,7 +55,9 @@ pub async fn read_of(joined: &KubeCluster, cluster: &roadstead_api::v1::Cluster)
 /// # Errors
 /// The agent belongs to another cluster.
 pub fn check_cluster(before: &AgentSettings, cluster: &str) -> Result<(), Error> {
-    before.check_cluster(cluster).map_err(|why| Error::failed(why).hint("check --kube-context; --anew replaces the agent"))
+    before
+        .check_cluster(cluster)
+        .map_err(|why| Error::failed(why).hint(format!("add or correct --kube-context, as in --kube-context {cluster}")))
 }
 
 /// Decides which of the existing rights stay, although no named class needs them. Returns these rights, and messages about kept and removed
