@@ -125,6 +125,29 @@ async fn a_backup_brings_files_and_secrets_back_after_a_mistake_and_after_the_lo
     until("the old repository is marked", async || says(&world.watch(&recovery)?, &["has later backups in store/next"])).await
 }
 
+#[tokio::test]
+async fn a_failover_names_a_pinned_tenant_and_restores_it_when_it_is_unpinned() -> Result<()> {
+    let mut world = World::start().await?;
+    let key = world.path("fleet/recovery.key").display().to_string();
+    until("the store exists", async || world.apply(&include_str!("backups.yaml").replace(", {name: smtp, given: [password]}", ""))).await?;
+    world.watch(&["place", "anvils", "--owner", "acme", "--class", "saved@1.0.0", "--cluster", LOST, "--watch"])?;
+    until("the schedule has begun", async || says(&world.run(&["get", "backups", "anvils"])?, &["Scheduled"])).await?;
+    fs::write(orders(&world)?, SAVED)?;
+    world.watch(&["backup", "anvils", "--watch"])?;
+    lose_cluster(&mut world).await?;
+    fs::remove_dir_all(world.path("fleet/clusters").join(LOST))?;
+
+    let plan = world.run(&["plan", "failover", LOST, "-o", "name"])?;
+    let apply = ["plan", "apply", plan.trim(), "--confirm-stopped", "--restore", "--recovery-key", &key, "--watch"];
+    says(&refusal(&world, &apply)?, &["tenant/anvils waits", "other constraints"])?;
+    let mut tenant = world.get("tenant", "anvils")?;
+    (tenant["metadata"], tenant["spec"]["constraints"]) = (json!({"name": "anvils"}), json!({}));
+    world.apply(&tenant.to_string())?;
+    world.watch(&apply)?;
+    assert_eq!(fs::read_to_string(orders(&world)?)?, SAVED);
+    Ok(())
+}
+
 /// The restored service has the given secret only for the lost cluster, but later backups still have it.
 async fn forget_the_failover(world: &World, service: &str, key: &str) -> Result<()> {
     world.run(&["admin", "restore", service, "--i-know"])?;

@@ -32,11 +32,13 @@ pub(in crate::verbs) struct Recovery {
     begun: BTreeSet<String>,
     /// How many tenants are expected to get no place. They are not waited for.
     without_place: usize,
+    /// The cluster of the failover. Tenants that are pinned to it get no place either.
+    lost: Option<String>,
 }
 
 impl Recovery {
     pub(super) fn of_new_tenants(keys: Keys, open: BTreeSet<String>, without_place: usize) -> Self {
-        Self { keys, plan: None, open, unlisted: BTreeSet::new(), begun: BTreeSet::new(), without_place }
+        Self { keys, plan: None, open, unlisted: BTreeSet::new(), begun: BTreeSet::new(), without_place, lost: None }
     }
 
     /// Checks that the keys open the backups of all tenants of a plan.
@@ -59,7 +61,7 @@ impl Recovery {
         let begun = tenants.iter().filter(|it| status_of(it).restore.as_ref().is_some_and(is_open)).map(|it| it.name.clone()).collect();
         let open: BTreeSet<_> = tenants.into_iter().map(|it| keys.password(&it).map(|_| it.name)).collect::<Result<_, _>>()?;
         let plan = Some((plan.name, plan.revision.as_ref().and_then(revision).unwrap_or_default()));
-        Ok(Self { keys, plan, unlisted: &open - &listed, open, begun, without_place: 0 })
+        Ok(Self { keys, plan, unlisted: &open - &listed, open, begun, without_place: 0, lost: Some(lost) })
     }
 
     /// Waits until the plan has ended, and each restore has ended or failed. Returns the restored tenants.
@@ -76,13 +78,16 @@ impl Recovery {
                 Some((plan, _)) => client.plan(plan).await?.status.unwrap_or_default().state(),
                 None => v1::PlanState::Done,
             };
-            let (has_ended, mut unplaced) = (matches!(state, v1::PlanState::Done | v1::PlanState::Aborted), 0);
+            let (has_ended, mut unplaced) = (matches!(state, v1::PlanState::Done | v1::PlanState::Aborted), Vec::new());
             let mut tenants = read_tenants(client, &self.open).await?;
             // The first tenants with a password take all turns of their agent.
             tenants.sort_by_key(|(_, tenant)| Reverse(tenant.as_ref().and_then(|it| it.spec.as_ref()).map(|spec| spec.priority)));
             let is_placed = |tenant: &v1::Tenant| tenant.status.as_ref().is_some_and(|it| it.binding.is_some());
             let existing = || tenants.iter().filter_map(|(_, tenant)| tenant.as_ref());
-            let awaits_places = existing().filter(|it| !is_placed(it)).count() > self.without_place;
+            let is_pinned = |tenant: &v1::Tenant| {
+                tenant.spec.iter().flat_map(|spec| &spec.constraints).any(|only| self.lost.as_ref() == Some(&only.cluster))
+            };
+            let awaits_places = existing().filter(|it| !is_placed(it) && !is_pinned(it)).count() > self.without_place;
             // Agents try again, so an error counts only when no other restore is at work.
             let mut restores = existing().filter(|it| awaits_places || is_placed(it)).filter_map(|it| status_of(it).restore);
             let is_at_work = restores.any(|restore| is_open(&restore) && restore.error.is_empty());
@@ -96,7 +101,7 @@ impl Recovery {
                 let is_followed = |it: &v1::Restore| it.id.as_ref().and_then(revision) > planned_at || self.begun.contains(&name);
                 let restore = status_of(&tenant).restore.filter(is_followed).unwrap_or_default();
                 let status = tenant.status.unwrap_or_default();
-                unplaced += usize::from(status.binding.is_none());
+                unplaced.extend(status.binding.is_none().then(|| name.clone()));
                 if let Some(trouble) = status.trouble.filter(|it| it.kind() == v1::trouble::Kind::Blocked && is_open(&restore))
                     && blocked.insert(name.clone())
                 {
@@ -112,7 +117,9 @@ impl Recovery {
                         restored.push(name.clone());
                     } else if restore.id.is_none() {
                         let cluster = status.binding.map_or_else(|| "no cluster".to_owned(), |binding| binding.cluster);
-                        print_note!("tenant/{name} was not restored: it has its volumes in {cluster}");
+                        print_note!(
+                            "tenant/{name} uses its volumes in {cluster} instead of a backup; the plan says whether it has lost writes"
+                        );
                     }
                     self.open.remove(&name);
                 }
@@ -124,7 +131,8 @@ impl Recovery {
                 }
                 return Ok(restored);
             }
-            let without_room = if unplaced > 0 { format!(", of which {unplaced} wait for room") } else { String::new() };
+            let explain = |first| format!(", of which {} wait for room (see `roadstead explain {first}`)", unplaced.len());
+            let without_room = unplaced.first().map(explain).unwrap_or_default();
             let state = format!("tenants to restore: {}{without_room}", self.open.len());
             waiting.check(&state, "run this command again: tenants that get a place later need the recovery key")?;
             if state != printed {

@@ -220,8 +220,8 @@ fn staying(plan: &v1::Plan, max_rows: usize) -> String {
         plan.staying.iter().partition(|stays| StayCause::of(&stays.why) == Some(StayCause::RunsElsewhere));
     let count = (plan.totals.unwrap_or_default().staying as usize).max(plan.staying.len()) - elsewhere.len();
     let title = match kind_of(plan) {
-        v1::PlanKind::Failover if has_backups(plan) => "Staying behind, unless you apply the plan with --restore or --accept-loss",
-        v1::PlanKind::Failover => "Staying behind, unless you apply the plan with --accept-loss",
+        v1::PlanKind::Failover if has_backups(plan) => "With data in the lost cluster, so they start only with --restore or --accept-loss",
+        v1::PlanKind::Failover => "With data in the lost cluster, so they start only with --accept-loss",
         _ => "Staying",
     };
     let lists =
