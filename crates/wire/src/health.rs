@@ -136,8 +136,8 @@ fn findings(fleet: &Fleet) -> Vec<v1::Finding> {
         policies.is_some_and(|it| [it.ingress(), it.egress()].contains(&v1::network_policies::Upheld::No))
     });
     add(Reason::NetworkPoliciesNotEnforced, "clusters that do not enforce network policies", "describe cluster NAME", open);
-    let must_join = clusters_where(|it| !it.unapplied_settings.is_empty());
-    let lacks_relay = clusters_where(|it| it.unapplied_settings.iter().any(|field| field == "copyRelay"));
+    let must_join = clusters_where(|it| !it.silent && !it.unapplied_settings.is_empty());
+    let lacks_relay = clusters_where(|it| !it.silent && it.unapplied_settings.iter().any(|field| field == "copyRelay"));
     // `--moves` widens an agent's rights, so it is proposed for one cluster.
     let next =
         lacks_relay.first().map_or("join --all --apply".to_owned(), |name| format!("join {name} --apply --moves --kube-context {name}"));

@@ -4,13 +4,16 @@ use roadstead_api::v1;
 use roadstead_api::v1::network_policies::Upheld;
 use roadstead_documents::object::Object;
 
+/// The agent has two pods, of which only one is active.
+const AGENT_LOG: &str = "kubectl -n roadstead-system logs -l app.kubernetes.io/name=roadstead-agent --tail=-1";
+
 /// The next steps for an object; empty if nothing needs attention.
 #[must_use]
 pub fn after(object: &Object) -> String {
     match object {
         Object::Tenant(tenant) => for_tenant(tenant),
         Object::Cluster(cluster) => {
-            [for_silence, for_removals, for_sleepers, for_network_policies, for_settings].map(|steps| steps(cluster)).concat()
+            [for_silence, for_orphans, for_removals, for_sleepers, for_network_policies, for_settings].map(|steps| steps(cluster)).concat()
         }
         Object::Policy(_) | Object::Pool(_) | Object::Window(_) | Object::Store(_) | Object::Class(_) => String::new(),
     }
@@ -20,7 +23,7 @@ fn for_silence(v1::Cluster { name, status, .. }: &v1::Cluster) -> String {
     let next = match status {
         Some(status) if status.silent => format!(
             "if the cluster runs, read its agent's log. If the cluster is lost, plan a failover, which changes nothing yet:\n  \
-             kubectl -n roadstead-system logs -l app.kubernetes.io/name=roadstead-agent --tail=-1\n  roadstead plan failover {name}"
+             {AGENT_LOG}\n  roadstead plan failover {name}"
         ),
         Some(status) if status.no_capacity && !status.has_agent => format!(
             "no agent has reported yet. Join the cluster, or check the pods of the agent that has joined:\n  \
@@ -29,6 +32,16 @@ fn for_silence(v1::Cluster { name, status, .. }: &v1::Cluster) -> String {
         Some(_) | None => return String::new(),
     };
     format!("\nNext: {next}\n")
+}
+
+fn for_orphans(cluster: &v1::Cluster) -> String {
+    if cluster.status.as_ref().and_then(|status| status.info.as_ref()).is_none_or(|info| info.orphans == 0) {
+        return String::new();
+    }
+    format!(
+        "\nNext: list the tenants that the service does not know. To keep one, see docs/guides/restore.md#take-back-an-orphan:\n  \
+         {AGENT_LOG} | grep 'orphaned tenants found'\n"
+    )
 }
 
 fn for_settings(v1::Cluster { name, status, .. }: &v1::Cluster) -> String {
