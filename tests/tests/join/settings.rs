@@ -51,6 +51,13 @@ async fn joining_again_keeps_settings_that_are_not_given() -> Result<()> {
     }
     ensure!(!has("--storage=bulk=st1") && !has("--ingress=nginx=nginx"), "{changed}");
 
+    // The settings outlast the Deployment, as after the deletion of its namespace.
+    let deployments = kube::Api::<k8s_openapi::api::apps::v1::Deployment>::namespaced(ready.admin.clone(), SYSTEM);
+    let before = ready.written().await?;
+    deployments.delete(AGENT, &Default::default()).await?;
+    let output = ready.join_again(&[])?;
+    ensure!(output.contains("deployment/roadstead-agent created") && ready.written().await? == before, "{output}");
+
     // After a manual edit, joining reports the edit and writes nothing.
     let mut by_hand = changed.clone();
     by_hand["args"].as_array_mut().context("the container has no arguments")?.push(json!("--lease=mine"));

@@ -230,12 +230,12 @@ impl Join {
         }
         let certificate = self.certificate(&cluster, kube.as_ref(), &settings).await?;
         let known = needed.known;
-        let mut agent = AgentSpec::new(cluster, settings, needed, certificate);
+        let mut agent = AgentSpec::new(cluster, settings.clone(), needed, certificate);
         match kube {
             Some(kube) => {
                 agent.kept_rights = self.kept_rights(&kube, &agent, known).await?;
                 agent.custom_kinds = kube.custom_kinds().await?;
-                write(&kube, &agent, self.dry_run).await
+                write(&kube, &agent, &settings, self.dry_run).await
             }
             None => self.print(&agent),
         }
@@ -245,9 +245,7 @@ impl Join {
         Hub(kube).check_agent_is_allowed().await?;
         if kube.read("v1", "Namespace", NAMESPACE).await?.is_some_and(|it| it["metadata"]["deletionTimestamp"].is_string()) {
             let failure = Failure::failed(format!("namespace/{NAMESPACE} is being deleted, and the agent with it"));
-            return Err(failure.hint(
-                "wait until it is gone, and join with the flags of all earlier joins, such as --image, --moves and --cluster-issuer",
-            ));
+            return Err(failure.hint("wait until it is gone, and repeat this command"));
         }
         // Without --anew, the existing Deployment says to which cluster the context leads.
         if self.anew && self.asks_service(None) {
@@ -302,7 +300,10 @@ impl Join {
         let before = match kube {
             // `--anew` ignores the settings of the existing Deployment, so they need not be valid.
             Some(kube) if self.anew => rejoin::read(kube).await.ok().flatten(),
-            Some(kube) => rejoin::read(kube).await?,
+            Some(kube) => match rejoin::read(kube).await? {
+                None => rejoin::recorded(kube, cluster).await?,
+                running => running,
+            },
             None => None,
         };
         let servers = before.as_ref().map(|before| before.servers.clone()).unwrap_or_default();
@@ -515,10 +516,12 @@ struct MergedSettings {
     region: Option<String>,
 }
 
-async fn write(kube: &KubeCluster, agent: &AgentSpec, dry_run: bool) -> Result<(), Failure> {
+async fn write(kube: &KubeCluster, agent: &AgentSpec, settings: &AgentSettings, dry_run: bool) -> Result<(), Failure> {
     let uid = kube.uid().await?;
     let dry = if dry_run { " (dry run)" } else { "" };
-    for manifest in agent.manifests() {
+    let mut manifests = agent.manifests();
+    rejoin::record(&mut manifests, settings);
+    for manifest in manifests {
         let ((_, kind), name) = identity(&manifest);
         let word = match kube.write(&manifest, dry_run).await? {
             WriteResult::Done(difference) => difference.word(),

@@ -2,6 +2,8 @@
 
 use std::net::IpAddr;
 
+use serde_json::{Value, json};
+
 use super::admission;
 use super::cluster::KubeCluster;
 use super::names::AGENT;
@@ -16,6 +18,10 @@ use crate::error::Error;
 const NAME_CLASSES: &str = "name all classes with -f, or read them from the service with --from-service";
 /// Next step if this version of `roadstead` cannot read a named class.
 const NAME_READABLE: &str = "use a newer `roadstead`, or name the classes with -f";
+/// Annotation with the cluster's name and the flags of the last `join --apply`, as a JSON list.
+const RECORD: &str = "roadstead.dev/joined";
+/// The kind of the object with the [`RECORD`]. This object outlasts the agent's namespace, and the agent cannot change it.
+const RECORD_KIND: &str = "ClusterRoleBinding";
 
 /// The settings of the existing agent; `None` if the cluster has no agent.
 ///
@@ -30,6 +36,32 @@ pub async fn read(kube: &KubeCluster) -> Result<Option<AgentSettings>, Error> {
             .hint("or ignore the existing Deployment and give all flags: --anew")
     });
     read.map(Some)
+}
+
+/// Records the settings in the manifests of an agent, for [`recorded`]. A Secret is left out, because it is deleted with the namespace.
+pub fn record(manifests: &mut [Value], settings: &AgentSettings) {
+    let flags = AgentSettings { certificate_secret: None, ..settings.clone() }.flags();
+    let words = json!(Vec::from_iter(settings.cluster.iter().chain(&flags))).to_string();
+    for binding in manifests.iter_mut().filter(|it| it["kind"] == RECORD_KIND && it["metadata"]["name"] == AGENT) {
+        binding["metadata"]["annotations"][RECORD] = json!(words);
+    }
+}
+
+/// The settings with which `cluster` has last joined, for an agent whose Deployment was deleted.
+///
+/// # Errors
+/// The API server returns an error, or the record is not valid.
+pub async fn recorded(kube: &KubeCluster, cluster: &str) -> Result<Option<AgentSettings>, Error> {
+    let binding = kube.read("rbac.authorization.k8s.io/v1", RECORD_KIND, AGENT).await?.unwrap_or_default();
+    let Some(text) = binding["metadata"]["annotations"][RECORD].as_str() else { return Ok(None) };
+    let read = serde_json::from_str::<Vec<String>>(text).map_err(|why| why.to_string()).and_then(|words| match words.split_first() {
+        Some((name, flags)) if name == cluster => AgentSettings::from_flags(flags).map(Some),
+        Some(_) | None => Ok(None),
+    });
+    read.map_err(|why| {
+        Error::failed(format!("cannot read the annotation {RECORD} of clusterrolebinding/{AGENT}: {why}"))
+            .hint("ignore the annotation and give all flags: --anew")
+    })
 }
 
 /// The settings of a cluster's agent.
@@ -164,8 +196,6 @@ fn is_loopback(server: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
     use crate::join::names::REASON_ANNOTATION;
     use crate::join::rights;
