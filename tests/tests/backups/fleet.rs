@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::process::Command;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use roadstead_tests::group::{Group, Options, binary};
 use roadstead_tests::process::{Process, free_address, until};
 use roadstead_tests::testbed::{CSI_DRIVER, CSI_STORAGE_CLASS, CsiDriver, S3Server, STORAGE_CLASS, Snapshotter, WholeCluster, search_path};
@@ -89,6 +89,9 @@ impl Fleet {
         let pairs = S3Server::CREDENTIALS.map(|(key, value)| format!("{key}={value}\n"));
         std::fs::write(fleet.group.folder().join("bucket.env"), pairs.concat())?;
         until("the source takes credentials", || async { fleet.run("secret set store/vault --from-env-file bucket.env") }).await?;
+        std::fs::write(fleet.group.folder().join("wrong.env"), pairs.concat().replace("testbed-secret", "wrong"))?;
+        let refused = fleet.run("secret set store/vault --from-env-file wrong.env").err().map(|error| format!("{error:#}"));
+        ensure!(refused.as_ref().is_some_and(|text| text.contains("refuses these credentials")), "{refused:?}");
         let target = Site::join(target, &fleet.group, &relay, shares_disks).await?;
         Ok((fleet, [source, target]))
     }

@@ -16,7 +16,7 @@ const KEY: &str = "the-secret-of-the-bucket";
 const FLEET: &str = "\
 {apiVersion: roadstead.dev/v1, kind: Pool, metadata: {name: home}, spec: {kind: home, order: 1}}
 ---
-{apiVersion: roadstead.dev/v1, kind: BackupStore, metadata: {name: vault}, spec: {location: 's3:s3.example/tenants', recoveryKey: 'RECOVERY'}}
+{apiVersion: roadstead.dev/v1, kind: BackupStore, metadata: {name: vault}, spec: {location: 's3:http://127.0.0.1:1/tenants', recoveryKey: 'RECOVERY'}}
 ---
 apiVersion: roadstead.dev/v1
 kind: Cluster
@@ -94,7 +94,8 @@ async fn clusters_join_with_the_settings_of_their_documents_and_pass_credentials
     fleet.expect("join --all --apply --moves", 1, &["--copy-relay=relay.example:7440", "1 of 2 clusters have not joined: eu-2"])?;
     let mut agent = fleet.start_agent(&planes[0], "eu-1").await?;
     fleet.until_findings(&["StoreNeedsCredentials"]).await?;
-    until("the agent takes credentials", async || fleet.expect("secret set store/vault --from-env-file bucket.env", 0, &[])).await?;
+    until("the agent takes credentials", async || fleet.expect("secret set store/vault --from-env-file bucket.env", 0, &["untested"]))
+        .await?;
     fleet.until_findings(&[]).await?;
 
     write("fleet.yaml", &documents.replace("gp3", "io2"))?;

@@ -164,12 +164,34 @@ pub struct Set {
     /// Values from the lines KEY=VALUE of a file; `-` is standard input. Quotes are part of a value.
     #[arg(long, value_name = "FILE")]
     from_env_file: Vec<String>,
+    /// Give a store these credentials even if its bucket refuses them from this machine.
+    #[arg(long)]
+    i_know: bool,
 }
 
 impl Set {
+    /// Wrong credentials would replace working ones in every cluster.
+    async fn try_credentials(&self, store: &str, values: &SecretValues) -> Result<(), Failure> {
+        // The service explains what is wrong with other values.
+        if self.i_know || roadstead_wire::setup::check_credentials(values).is_err() {
+            return Ok(());
+        }
+        let location = self.target.connection.connect()?.store(store, false).await?.spec.unwrap_or_default().location;
+        match super::backup::bucket::refuses(&location, values).await {
+            Some(false) => {}
+            None => print_note!("warning: the credentials are untested, because this machine gets no answer from {location}"),
+            Some(true) => {
+                let failure = Failure::failed(format!("{location} refuses these credentials; nothing was changed"));
+                return Err(failure.hint("correct the credentials. If the bucket accepts them only from your clusters, add --i-know"));
+            }
+        }
+        Ok(())
+    }
+
     async fn run(self) -> Result<(), Failure> {
         let (values, target) = (self.values()?, &self.target);
         if let Some(store) = target.store() {
+            self.try_credentials(store, &values).await?;
             return target.put_credentials(store, Some(&values)).await;
         }
         let request = v1::PutSecretRequest {

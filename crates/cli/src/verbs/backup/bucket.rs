@@ -5,6 +5,7 @@ use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
 use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt, RetryConfig};
+use roadstead_core::model::secret::SecretValues;
 
 use super::bucket_client::BucketClient;
 use crate::failure::Failure;
@@ -31,6 +32,22 @@ pub(super) async fn is_unused(location: &str) -> bool {
         Ok(names) => !names.is_empty() || location.starts_with('/'),
         Err(_) => false,
     }
+}
+
+/// Whether a bucket refuses these credentials. `None` if this machine gets no answer.
+pub(in crate::verbs) async fn refuses(location: &str, values: &SecretValues) -> Option<bool> {
+    let (values, files) = (values.expose(), tempfile::tempdir().ok()?);
+    let variable = |name: &str| match (values.get(name)?, files.path().join(name)) {
+        (content, file) if FILE_VARIABLES.contains(&name) => std::fs::write(&file, content).ok().map(|()| file.display().to_string()),
+        (value, _) => Some(String::from_utf8_lossy(value).trim().to_owned()),
+    };
+    // The library has typed errors for single files, but not for lists.
+    let ask = async |store: &dyn ObjectStore, folder: Path| match store.head(&folder.join("roadstead-no-such-file")).await {
+        Ok(_) | Err(object_store::Error::NotFound { .. }) => Ok(false),
+        Err(object_store::Error::PermissionDenied { .. } | object_store::Error::Unauthenticated { .. }) => Ok(true),
+        Err(error) => Err(error),
+    };
+    Folder::at(location, &variable).call("reach", |_| Ok(false), ask).await.ok()
 }
 
 pub(super) async fn entries(location: &str) -> Result<Vec<String>, Failure> {

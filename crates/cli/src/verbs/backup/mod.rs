@@ -10,7 +10,7 @@ pub(super) mod erase;
 mod restoring;
 pub(super) mod recovery;
 mod bucket_client;
-mod bucket;
+pub(super) mod bucket;
 pub(super) mod service_files;
 pub(super) mod service_schedule;
 mod found;
