@@ -107,6 +107,15 @@ impl Client {
         }
     }
 
+    /// Reports a backup of the service to each replica of the context. Errors are ignored: older replicas lack the method, and a replica that
+    /// is down gets the next report.
+    pub async fn report_service_backup(&self, report: &v1::ReportServiceBackupRequest) {
+        let each = self.inner.servers.iter().map(|(_, services)| async move {
+            tokio::time::timeout(ATTEMPT_TIMEOUT, services.admin().report_service_backup(report.clone())).await
+        });
+        futures::future::join_all(each).await;
+    }
+
     /// Address of each replica of the context, with the replica's status or the reason why it did not answer. The address of a load balancer
     /// occurs once for each replica that has answered through it.
     pub async fn status_of_each(&self) -> Vec<(String, Result<v1::GetStatusResponse, String>)> {

@@ -113,6 +113,7 @@ pub const TABLE: &[(&str, &[Role])] = &[
     ("roadstead.v1.AdminService/RemoveMember", &[Admin]),
     ("roadstead.v1.AdminService/TransferLeadership", OPERATORS),
     ("roadstead.v1.AdminService/Backup", OPERATORS),
+    ("roadstead.v1.AdminService/ReportServiceBackup", OPERATORS),
     ("roadstead.v1.AdminService/Restore", &[Admin]),
     ("roadstead.v1.AdminService/WaiveFence", OPERATORS),
     ("roadstead.v1.RolloutService/StartRollout", OPERATORS),

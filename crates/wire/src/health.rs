@@ -26,6 +26,8 @@ pub struct Fleet {
     pub plans: Vec<v1::Plan>,
     pub rollouts: Vec<v1::Rollout>,
     pub backups: v1::ListBackupStoresResponse,
+    /// The store of the service's own backup, if that backup has failed or is late.
+    pub late_service_backup: Option<String>,
 }
 
 #[must_use]
@@ -82,7 +84,8 @@ fn plan_state(plan: &v1::Plan) -> v1::PlanState {
 
 /// The findings, the most urgent first. They depend on typed states, never on the text of a message.
 fn findings(fleet: &Fleet) -> Vec<v1::Finding> {
-    let Fleet { service, clusters, pending, in_trouble, misplaced, blocked_spares, migrations, drains, plans, rollouts, backups } = fleet;
+    let Fleet { service, clusters, pending, in_trouble, misplaced, blocked_spares, migrations, drains, plans, rollouts, backups, .. } =
+        fleet;
     let mut found = Vec::new();
     // In `next`, NAME stands for the first object.
     let mut add = |reason: Reason, message: &str, next: &str, mut objects: Vec<String>| {
@@ -110,6 +113,8 @@ fn findings(fleet: &Fleet) -> Vec<v1::Finding> {
     let locked = backups.stores.iter().filter(|it| it.status.as_ref().is_some_and(|status| status.needs_credentials));
     let next = "secret set store/NAME --from-env-file bucket.env";
     add(Reason::StoreNeedsCredentials, "backup stores that need credentials", next, locked.map(|it| it.name.clone()).collect());
+    let message = "stores that lack the service's own backup (`kubectl -n roadstead logs deployment/roadstead-backup` names the cause)";
+    add(Reason::ServiceBackupLate, message, "admin backup --store NAME", Vec::from_iter(fleet.late_service_backup.clone()));
     add(Reason::SpareBlocked, "spares that cannot start, or cannot be removed", "describe tenant NAME", blocked_spares.clone());
     let held_up = migrations.iter().filter(|it| it.in_trouble).map(|it| it.tenant.clone());
     add(Reason::MigrationInTrouble, "migrations in trouble", "describe migration NAME", held_up.collect());

@@ -193,5 +193,23 @@ async fn prometheus_fills_every_panel_and_fires_the_alerts_for_planted_faults() 
     }
     let alerts = prometheus.get("alerts").await?.to_string();
     ensure!(alerts.contains(&format!("Replica {} does not answer.", group.replica(3).probes)), "{alerts}");
-    Ok(())
+    status_reports_a_failed_backup(&group).await
+}
+
+async fn status_reports_a_failed_backup(group: &Group) -> Result<()> {
+    let store = group.folder().join("store");
+    let has_state = async |is_late: bool| {
+        let status = cli::run(group, 1, &["status", "-o=json"])?;
+        ensure!(status.contains("ServiceBackupLate") == is_late, "{status}");
+        Ok(())
+    };
+    let until_late = async |is_late| until("status shows the state of the backup", || has_state(is_late)).await;
+    until_late(false).await?;
+    std::fs::remove_dir_all(&store)?;
+    std::fs::write(&store, "a file in place of the folder")?;
+    let mut command = cli::command(group, 1, &["admin", "backup", "--store=own", "--every=1h"])?;
+    let _backups = Process::start("the backups", &mut command, &group.folder().join("failing.log"))?;
+    until_late(true).await?;
+    std::fs::remove_file(&store)?;
+    until_late(false).await
 }

@@ -91,7 +91,20 @@ async fn list_fleet(client: &Client) -> Result<Fleet, Failure> {
             drains.push(super::moves::drains::read(client, &cluster.name, None).await?);
         }
     }
-    Ok(Fleet { service, clusters, pending, in_trouble, misplaced, blocked_spares, migrations, drains, plans, rollouts, backups })
+    Ok(Fleet {
+        service,
+        clusters,
+        pending,
+        in_trouble,
+        misplaced,
+        blocked_spares,
+        migrations,
+        drains,
+        plans,
+        rollouts,
+        backups,
+        late_service_backup: None,
+    })
 }
 
 #[derive(Serialize)]

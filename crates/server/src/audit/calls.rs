@@ -32,7 +32,7 @@ const UNRECORDED: &str = "GetTenant ListTenants ExplainTenant SimulatePlacement 
     ListSecrets ListBackupStores ListBackups TryRecovery GetCluster ListClusters ReportCapacity ListPools GetClass ListClasses GetPolicy \
     ListMaintenanceWindows TryChanges GetMigration ListMigrations GetDrain GetPlan ListPlans GetHeadroom GetAddresses WatchIntent Observe \
     AnswerDiff GetStatus GetRollout ListRollouts GetReplacedVersions ListOrders ReportOrder ConfirmOrders ReportPool GetForecast \
-    GetHealth GetFillHistory GetSpend GetUsage ListTokens";
+    GetHealth GetFillHistory GetSpend GetUsage ListTokens ReportServiceBackup";
 /// Room for a usual line in bytes, so that it needs one allocation.
 const LINE_BYTES: usize = 512;
 /// The flag and the length before each message of gRPC.

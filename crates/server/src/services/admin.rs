@@ -1,7 +1,7 @@
 //! `AdminService`: status, health, members, leadership, backup and restore.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures::StreamExt;
 use futures::stream::BoxStream;
@@ -9,7 +9,7 @@ use roadstead_api::v1;
 use roadstead_api::v1::admin_service_server::AdminService;
 use roadstead_consensus::interface::{Progress, RaftStatus};
 use roadstead_consensus::member::{MemberId, MemberInfo};
-use roadstead_core::model::{Ask, FeatureLevel};
+use roadstead_core::model::{Ask, FeatureLevel, Millis};
 use roadstead_wire::capacity;
 use roadstead_wire::check::{At, Check, excerpt};
 use roadstead_wire::errors::{ApiError, transport_error};
@@ -20,7 +20,7 @@ use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::change::ChangeCall;
 use super::context::{Context, submit_error};
-use super::health;
+use super::health::{self, ServiceBackup};
 use crate::backup::{Backup, BackupError};
 use crate::expiry::{Certificates, Expiry};
 use crate::group_id;
@@ -33,12 +33,15 @@ const BACKUP_AHEAD: usize = 16;
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
 /// The longest address in bytes: a DNS name, a colon and a port.
 const MAX_ADDRESS_LEN: usize = 261;
+/// The latest time for which a backup may be announced.
+const YEAR: Millis = Millis(366 * 24 * 3_600_000);
 
 /// `AdminService` on one replica.
 #[derive(Debug)]
 pub struct Admin {
     pub(super) context: Arc<Context>,
     pub(super) certificates: Certificates,
+    pub(super) service_backup: ServiceBackup,
 }
 
 impl Admin {
@@ -169,7 +172,21 @@ impl AdminService for Admin {
         let state = self.context.state(true).await?;
         let contacts = self.context.last_contacts(v1::Consistency::Linearizable.into()).await?;
         let service = self.get_status(Request::new(v1::GetStatusRequest {})).await?.into_inner();
-        Ok(Response::new(self.context.heavy(move || health::read(&state, service, &contacts)).await?))
+        let late_backup = self.service_backup.late_store(Instant::now());
+        Ok(Response::new(self.context.heavy(move || health::read(&state, service, &contacts, late_backup)).await?))
+    }
+
+    async fn report_service_backup(
+        &self,
+        request: Request<v1::ReportServiceBackupRequest>,
+    ) -> Result<Response<v1::ReportServiceBackupResponse>, Status> {
+        let message = request.get_ref();
+        let (store, late_after) = Check::all(|check| {
+            let store = check.name(At::Top("store"), &message.store);
+            store.zip(check.duration(At::Top("late_after"), &message.late_after.unwrap_or_default(), YEAR))
+        })?;
+        self.service_backup.report(store, Instant::now() + Duration::from_millis(late_after.0));
+        Ok(Response::new(v1::ReportServiceBackupResponse {}))
     }
 
     async fn add_member(&self, request: Request<v1::AddMemberRequest>) -> Result<Response<v1::AddMemberResponse>, Status> {

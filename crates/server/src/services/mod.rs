@@ -179,7 +179,7 @@ pub fn router(handle: &Handle, certificates: &Certificates, audit: AuditLog) -> 
         .add_service(TokenServiceServer::new(Tokens { context: Arc::clone(&context) }))
         .add_service(JoinServiceServer::new(Joins::new(Arc::clone(&context), issuer)).max_decoding_message_size(MAX_JOIN_BYTES))
         .add_service(
-            AdminServiceServer::new(Admin { context, certificates: certificates.clone() })
+            AdminServiceServer::new(Admin { context, certificates: certificates.clone(), service_backup: Default::default() })
                 .max_decoding_message_size(MAX_MESSAGE_BYTES)
                 .max_encoding_message_size(MAX_ANSWER_BYTES),
         );

@@ -26,6 +26,8 @@ const METRIC: &str = "roadstead_service_backup_timestamp_seconds";
 const SOON: Duration = Duration::from_secs(10);
 /// The pause between two looks at any other store. Listing stores makes the service read every tenant.
 const LATER: Duration = Duration::from_secs(120);
+/// `status` reports a schedule that has been silent for so many intervals, like the alert `RoadsteadServiceBackupLate`.
+const LATE_AFTER_INTERVALS: u32 = 3;
 
 #[derive(Debug, Args)]
 pub(in crate::verbs) struct Schedule {
@@ -86,6 +88,10 @@ impl Schedule {
                 let is_working = async { self.back_up(&connect()?, store).await }.await.map_err(warn).is_ok();
                 let last = if is_working { jiff::Timestamp::now().as_second() } else { progress.borrow().last };
                 progress.send_replace(Progress { last, is_working });
+                if let Ok(client) = connect() {
+                    let late_after = every.saturating_mul(LATE_AFTER_INTERVALS).try_into().ok().filter(|_| is_working);
+                    client.report_service_backup(&v1::ReportServiceBackupRequest { store: store.to_owned(), late_after }).await;
+                }
                 due = Instant::now() + if is_working { every } else { after_failure };
                 (tried, after_failure) = (files, if is_working { SOON } else { (2 * after_failure).min(every / 6) });
             }
