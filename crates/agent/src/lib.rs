@@ -41,7 +41,7 @@ mod personalised;
 pub mod engine;
 pub mod local;
 mod backoff;
-mod watch_stream;
+pub mod watch_stream;
 pub mod kube;
 pub mod inventory;
 pub mod entry;

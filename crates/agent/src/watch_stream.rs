@@ -21,7 +21,7 @@ const REFUSED: [u16; 3] = [401, 403, 429];
 ///
 /// kube-runtime lists the objects again only if an open watch reports that its resource version is gone. This function also lists them
 /// again after the errors in [`needs_list`].
-pub(crate) fn events<K>(api: Api<K>, config: Config, longest: Duration) -> impl Stream<Item = Result<Event<K>, Error>> + Send
+pub fn events<K>(api: Api<K>, config: Config, longest: Duration) -> impl Stream<Item = Result<Event<K>, Error>> + Send
 where
     K: Resource + Clone + DeserializeOwned + Debug + Send + 'static,
 {
@@ -44,7 +44,8 @@ fn needs_list(error: &Error) -> bool {
 }
 
 /// Whether an error is an answer of the API server with one of these HTTP status codes.
-pub(crate) fn has_status(error: &Error, codes: &[u16]) -> bool {
+#[must_use]
+pub fn has_status(error: &Error, codes: &[u16]) -> bool {
     let code = match error {
         Error::InitialListFailed(kube::Error::Api(status))
         | Error::WatchStartFailed(kube::Error::Api(status))
