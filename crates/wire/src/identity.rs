@@ -5,7 +5,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use roadstead_core::model::{Owner, Principal};
+use roadstead_core::model::{Name, Owner, Principal};
 use serde::{Deserialize, Serialize};
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
@@ -24,6 +24,10 @@ pub const PORTAL_URI: &str = "urn:roadstead:portal";
 pub const TOKEN_PREFIX: &str = "token.";
 /// For its own calls, a portal is a viewer. The viewer's name is this prefix and the name of the portal's issuer.
 pub const PORTAL_PREFIX: &str = "portal.";
+/// The name of a person or program that a provider of logins vouches for begins with this prefix.
+pub const LOGIN_PREFIX: &str = "login.";
+/// The URI host that binds a certificate to the token of its login: `roadstead://login/TOKEN`.
+const LOGIN_HOST: &str = "login";
 /// The gRPC metadata in which a portal sends the address of its caller. Only believe it if the caller is [`Caller::through_portal`].
 pub const CALLER_ADDRESS: &str = "roadstead-caller-address";
 
@@ -108,9 +112,9 @@ pub enum IdentityError {
         /// The role in the certificate.
         role: Role,
     },
-    /// The issuer of a portal has signed a certificate that is not for a token or for the portal itself.
+    /// The issuer of a portal has signed a certificate that is not for a token, a login or the portal itself.
     #[error(
-        "the certificate names {principal}, but a portal's issuer signed it, which may sign only for tokens of clients, viewers and operators"
+        "the certificate names {principal}, but a portal's issuer signed it, which may sign only for tokens and logins of clients, viewers and operators"
     )]
     ByPortal {
         /// The caller in the certificate.
@@ -136,8 +140,10 @@ pub struct Caller {
     pub owners: Vec<Owner>,
     /// `{role}:{name}`, as recorded in log entries and events.
     pub principal: Principal,
-    /// Whether the issuer of a portal has signed the certificate.
+    /// Whether a portal makes the call: its issuer has signed the certificate, and the certificate has no `login`.
     pub through_portal: bool,
+    /// Set in a certificate that a portal has handed out: the name of the token without which the certificate is refused.
+    pub login: Option<Name>,
 }
 
 impl Caller {
@@ -151,7 +157,7 @@ impl Caller {
             return Err(bad("must not be empty".to_owned()));
         }
         let principal = Principal::new(&format!("{role}:{name}")).map_err(|error| bad(error.to_string()))?;
-        Ok(Self { role, name: name.to_owned(), owners, principal, through_portal: false })
+        Ok(Self { role, name: name.to_owned(), owners, principal, through_portal: false, login: None })
     }
 
     /// The name of the token with which the caller has come through a portal. `None` for a portal's own calls, and for all other callers.
@@ -160,11 +166,27 @@ impl Caller {
         self.name.strip_prefix(TOKEN_PREFIX).filter(|_| self.through_portal)
     }
 
+    /// Whether this is a portal that calls for itself.
+    #[must_use]
+    pub fn is_portal(&self) -> bool {
+        self.through_portal && self.name.starts_with(PORTAL_PREFIX)
+    }
+
+    /// The caller as which a portal creates and revokes the tokens of this caller's logins: `operator:portal.login.NAME`. The service
+    /// records it as the token's creator, so the token names its holder in a way that only a portal can write.
+    ///
+    /// # Errors
+    /// [`IdentityError::Name`] if the name gets too long.
+    pub fn login_creator(&self) -> Result<Self, IdentityError> {
+        Self::new(Role::Operator, &format!("{PORTAL_PREFIX}{}", self.name), Vec::new())
+    }
+
     /// The URI names of a certificate for this caller.
     #[must_use]
     pub fn uris(&self) -> Vec<String> {
         let owners = self.owners.iter().map(|owner| format!("{SCHEME}{OWNER_HOST}/{owner}"));
-        std::iter::once(format!("{SCHEME}{}/{}", self.role, self.name)).chain(owners).collect()
+        let login = self.login.iter().map(|token| format!("{SCHEME}{LOGIN_HOST}/{token}"));
+        std::iter::once(format!("{SCHEME}{}/{}", self.role, self.name)).chain(owners).chain(login).collect()
     }
 
     /// Reads the caller from the URI names of a certificate.
@@ -190,7 +212,7 @@ impl Caller {
                 if !caller.may_come_through_portal() {
                     return Err(IdentityError::ByPortal { principal: caller.principal });
                 }
-                caller.through_portal = true;
+                caller.through_portal = caller.login.is_none();
             } else if caller.role != Role::Agent {
                 return Err(IdentityError::ByIssuer { role: caller.role });
             }
@@ -199,28 +221,38 @@ impl Caller {
     }
 
     fn may_come_through_portal(&self) -> bool {
+        let is_for_caller = self.name.starts_with(TOKEN_PREFIX) || self.name.starts_with(LOGIN_PREFIX);
         match self.role {
-            Role::Client | Role::Operator => self.name.starts_with(TOKEN_PREFIX),
-            Role::Viewer => self.name.starts_with(TOKEN_PREFIX) || self.name.starts_with(PORTAL_PREFIX),
+            Role::Client => is_for_caller,
+            Role::Operator => is_for_caller || login_of_creator(self.principal.as_str()).is_some(),
+            Role::Viewer => is_for_caller || self.name.starts_with(PORTAL_PREFIX),
             Role::Replica | Role::Admin | Role::Agent | Role::Issuer => false,
         }
     }
 
     fn from_uris<'a>(uris: impl Iterator<Item = &'a str>) -> Result<Self, IdentityError> {
         let mut named: Option<(Role, &str)> = None;
-        let mut owners = Vec::new();
+        let (mut owners, mut login) = (Vec::new(), None);
         for uri in uris {
             let (host, name) = uri.split_once('/').ok_or(IdentityError::NoRole)?;
             if host == OWNER_HOST {
                 let owner = Owner::new(name).map_err(|why| IdentityError::Name { found: name.to_owned(), why: why.to_string() })?;
                 owners.push(owner);
+            } else if host == LOGIN_HOST {
+                login = Some(Name::new(name).map_err(|why| IdentityError::Name { found: name.to_owned(), why: why.to_string() })?);
             } else if named.replace((host.parse()?, name)).is_some() {
                 return Err(IdentityError::ManyRoles);
             }
         }
         let (role, name) = named.ok_or(IdentityError::NoRole)?;
-        Self::new(role, name, owners)
+        Ok(Self { login, ..Self::new(role, name, owners)? })
     }
+}
+
+/// The name of a login's caller, if a token's creator is a [`Caller::login_creator`].
+#[must_use]
+pub fn login_of_creator(creator: &str) -> Option<&str> {
+    creator.strip_prefix("operator:")?.strip_prefix(PORTAL_PREFIX).filter(|name| name.starts_with(LOGIN_PREFIX))
 }
 
 fn uris_of(der: &[u8]) -> Result<Vec<&str>, IdentityError> {
@@ -292,6 +324,25 @@ mod tests {
         let own = below(&[PORTAL], "viewer/portal.web").unwrap();
         assert_eq!((own.through_portal, own.token()), (true, None));
         assert_eq!(below(&[], "client/token.shop").unwrap().token(), None);
+    }
+
+    #[test]
+    fn a_portal_signs_for_logins_but_never_for_an_admin() {
+        for role in Role::ALL {
+            let login = below(&[PORTAL], &format!("{role}/login.ada@example.com"));
+            assert_eq!(login.is_ok(), [Role::Client, Role::Viewer, Role::Operator].contains(&role), "{role}");
+            assert!(!login.is_ok_and(|login| login.is_portal()), "a login would get the digests of all tokens");
+        }
+        let creator = below(&[PORTAL], "viewer/login.ada").unwrap().login_creator().unwrap();
+        assert!(below(&[PORTAL], &format!("operator/{}", creator.name)).is_ok());
+        assert_eq!([creator.principal.as_str(), "operator:login.ada"].map(login_of_creator), [Some("login.ada"), None]);
+    }
+
+    #[test]
+    fn the_holder_of_a_logins_certificate_is_no_portal() {
+        let chain = [certificate(&["roadstead://operator/login.ada", "roadstead://login/login-1"]), certificate(PORTAL)];
+        let caller = Caller::from_chain(&chain).unwrap();
+        assert_eq!((caller.through_portal, caller.login.as_ref().map(Name::as_str)), (false, Some("login-1")));
     }
 
     #[test]

@@ -14,6 +14,8 @@ use roadstead_wire::errors::{self, ApiError, RETRY_SOON};
 use roadstead_wire::identity::IdentityError;
 use tonic::{Code, Status};
 
+use super::context::Context;
+use super::login::Login;
 use crate::audit::{self, AuditLog};
 use crate::identity::ConnectionInfo;
 use crate::{auth, not_grpc};
@@ -46,11 +48,12 @@ pub struct Gate {
     unary: Arc<AtomicUsize>,
     streams: Arc<AtomicUsize>,
     audit: AuditLog,
+    context: Arc<Context>,
 }
 
 impl Gate {
-    pub(super) fn new(audit: AuditLog) -> Self {
-        Self { unary: Arc::default(), streams: Arc::default(), audit }
+    pub(super) fn new(audit: AuditLog, context: Arc<Context>) -> Self {
+        Self { unary: Arc::default(), streams: Arc::default(), audit, context }
     }
 }
 
@@ -91,10 +94,18 @@ async fn pass_or_refuse(gate: &Gate, request: Request, next: Next) -> Response {
     if let Err(error) = admit(&request, &rpc) {
         return refuse(error);
     }
-    if WITH_OWN_LIMIT.contains(&rpc.as_str()) {
+    let caller = request.extensions().get::<ConnectionInfo>().and_then(|connection| connection.caller.as_ref().ok());
+    let Some(login) = caller.and_then(|caller| Login::of(&gate.context, caller)) else { return run(gate, &rpc, request, next).await };
+    // Boxed, so that other calls need no room for it.
+    Box::pin(login.confine(run(gate, &rpc, request, next))).await.unwrap_or_else(refuse)
+}
+
+/// Runs a call within the limits and its deadline.
+async fn run(gate: &Gate, rpc: &str, request: Request, next: Next) -> Response {
+    if WITH_OWN_LIMIT.contains(&rpc) {
         return with_details(next.run(request).await);
     }
-    let stream = STREAMS.contains(&rpc.as_str());
+    let stream = STREAMS.contains(&rpc);
     let permit = if stream { Permit::take(&gate.streams, MAX_STREAMS, "streams") } else { Permit::take(&gate.unary, MAX_UNARY, "calls") };
     let permit = match permit {
         Ok(permit) => permit,

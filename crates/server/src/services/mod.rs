@@ -2,8 +2,8 @@
 //!
 //! A service checks a request, converts it, submits it to the replica through the [`Handle`], and converts the answer. Services make no decisions.
 //! Modules in reading order:
-//! - for all services: [`gate`] (authorisation, concurrency limits, deadlines), [`context`] (shared data), `change` (the first steps of calls that
-//!   change something), [`dry_run`], [`listing`] (pages), `schema_cache`, `sleep`, `class_checks` and `sizes` (of messages),
+//! - for all services: [`gate`] (authorisation, concurrency limits, deadlines), `login`, [`context`] (shared data), `change` (the first
+//!   steps of calls that change something), [`dry_run`], [`listing`] (pages), `schema_cache`, `sleep`, `class_checks` and `sizes` (of messages),
 //! - `PlacementService`: [`placement`], `owners`, `tenant_changes`, `place_request` and [`place_stream`], `tenant_reads`, `diff`, `waiting`,
 //!   `watch_route`,
 //! - `SecretService`: [`secret`],
@@ -19,6 +19,7 @@
 //! - [`join`], `health` and [`admin`].
 
 mod sizes;
+mod login;
 pub mod gate;
 pub mod context;
 mod change;
@@ -149,6 +150,7 @@ pub fn router(handle: &Handle, certificates: &Certificates, audit: AuditLog) -> 
         .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
         .build_v1()
         .expect("the descriptors come from the same build");
+    let gate = Arc::new(Gate::new(audit, Arc::clone(&context)));
     let watch_route = WatchRoute { context: Arc::clone(&context) };
     let (issuer, waits) = (certificates.issuer.clone(), Waits::new(Arc::clone(&context)));
     let mut routes = Routes::new(health)
@@ -184,8 +186,7 @@ pub fn router(handle: &Handle, certificates: &Certificates, audit: AuditLog) -> 
                 .max_encoding_message_size(MAX_ANSWER_BYTES),
         );
     let router = std::mem::take(routes.axum_router_mut());
-    let router =
-        router.route_service(watch_route::PATH, watch_route).layer(middleware::from_fn_with_state(Arc::new(Gate::new(audit)), gate::pass));
+    let router = router.route_service(watch_route::PATH, watch_route).layer(middleware::from_fn_with_state(gate, gate::pass));
     let readiness = tokio::spawn(follow_readiness(handle.clone(), reporter));
     let plans = tokio::spawn(automatic_plans::run(handle.clone()));
     let upkeep = tokio::spawn(upkeep::run(handle.clone(), certificates.tls.clone()));

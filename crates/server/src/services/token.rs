@@ -10,7 +10,7 @@ use roadstead_core::model::{Ask, FeatureLevel, Name, Timestamp};
 use roadstead_wire::backup::wall_time;
 use roadstead_wire::check::{At, Check};
 use roadstead_wire::errors::ApiError;
-use roadstead_wire::identity::{Role, token_digest};
+use roadstead_wire::identity::{LOGIN_PREFIX, Role, token_digest};
 use roadstead_wire::token;
 use roadstead_wire::values::wire_revision;
 use tonic::{Request, Response, Status};
@@ -37,7 +37,7 @@ impl TokenService for Tokens {
         // The read is linearizable: a portal must notice when its replica has lost the leader, and may miss a revocation.
         let (by, state, now) = (token_caller(&access)?, self.context.state(true).await?, wall_time());
         let visible = || state.tokens(now).filter(|(_, token)| by.sees(token));
-        let is_portal = access.caller().through_portal && by.token.is_none();
+        let is_portal = access.caller().is_portal();
         let listed = |(name, stored): (&Name, &Token)| {
             let digest = if is_portal { stored.digest.0.to_vec() } else { Vec::new() };
             v1::Token { digest: digest.into(), ..token::wire(name, stored) }
@@ -70,6 +70,10 @@ async fn create(
     })?;
     let (access, now, digest) = (&call.access, wall_time(), Digest(token_digest(&secret)));
     let by = token_caller(access)?;
+    if access.caller().name.starts_with(LOGIN_PREFIX) {
+        let message = "a login cannot create tokens, because they would outlast it; use a certificate of `roadstead pki`, or a token";
+        return Err(access.denied("ROLE_NOT_ALLOWED", message.to_owned()));
+    }
     check_rights(access, &by.rights, &rights)?;
     // A token's certificate is short-lived, so the core limits the validity to that of the token itself.
     let own = connection.filter(|_| by.token.is_none());
