@@ -30,7 +30,21 @@ pub const GROUPS: [(&str, &[&str]); 8] = [
     ("Manage clusters", &["join", "check", "cordon", "uncordon", "allow-removals", "forget"]),
     (
         "Operate",
-        &["install", "uninstall", "server", "portal", "token", "admin", "agent", "relay", "spill", "export", "pki", "support-bundle"],
+        &[
+            "install",
+            "uninstall",
+            "server",
+            "portal",
+            "token",
+            "admin",
+            "agent",
+            "relay",
+            "spill",
+            "bridge",
+            "export",
+            "pki",
+            "support-bundle",
+        ],
     ),
     ("Set up this program", &["config", "version", "completion"]),
 ];

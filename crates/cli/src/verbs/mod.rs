@@ -54,6 +54,7 @@ mod join_all;
 pub mod join;
 pub mod check;
 pub mod export;
+pub mod bridge;
 pub mod spill;
 pub mod dev;
 pub mod config;
@@ -218,8 +219,14 @@ enum Verb {
     Join(Box<join::Join>),
     /// Try what Roadstead needs in a cluster, with a small tenant.
     Check(check::Check),
+    /// Create and update tenants from Kubernetes objects, as Flux or Argo CD apply them.
+    Bridge(bridge::Bridge),
     /// Export the fleet to other programs.
-    #[command(subcommand, after_help = "Examples:\n  roadstead export cluster-profiles --once --dry-run")]
+    #[command(
+        subcommand,
+        after_help = "Examples:\n  roadstead export cluster-profiles --once --dry-run\n  roadstead export dns --zone tenants.example.com\n  \
+                      roadstead export tenants --namespace shops"
+    )]
     Export(export::Export),
     /// Rent and return cloud clusters through Cluster API, as the service orders.
     Spill(spill::Spill),
@@ -324,6 +331,7 @@ impl Verb {
             Self::Relay(verb) => verb.run().await,
             Self::Join(verb) => verb.run().await,
             Self::Check(verb) => verb.run().await,
+            Self::Bridge(verb) => verb.run().await,
             Self::Export(verb) => verb.run().await,
             Self::Spill(verb) => verb.run().await,
             Self::Dev(verb) => verb.run().await,

@@ -1,0 +1,177 @@
+//! Carries out the steps for one object: calls to the placement service and to the API server.
+
+use std::sync::Arc;
+
+use kube::api::{Api, ApiResource, DynamicObject, GroupVersionKind, Patch, PatchParams, PostParams};
+use roadstead_api::v1;
+use roadstead_client::{Client, ErrorKind, request_id, send};
+use serde_json::{Value, json};
+use tonic_types::StatusExt;
+use tracing::{debug, info};
+
+use super::definition::{self, definitions, resource};
+use super::object::{CONFIRM_DELETION, FINALIZER, TenantObject, is_deleted};
+use super::owners::NamespaceOwners;
+use super::status::{Readiness, Reason, Status};
+use crate::error::Error;
+use crate::kube_api::failed;
+
+/// The source of events, and the field manager in the API server.
+pub(super) const MANAGER: &str = "roadstead-bridge";
+
+/// The calls for one object.
+pub(super) struct Calls {
+    pub(super) kube: kube::Client,
+    pub(super) object: Arc<TenantObject>,
+    pub(super) owners: NamespaceOwners,
+}
+
+fn core(kind: &str) -> ApiResource {
+    ApiResource::from_gvk(&GroupVersionKind::gvk("", "v1", kind))
+}
+
+impl Calls {
+    pub(super) async fn place(&self, service: &Client, spec: v1::TenantSpec) -> Result<(), Error> {
+        let name = self.object.key.name.clone();
+        let request = v1::PlaceTenantRequest { request_id: request_id(), name, spec: Some(spec), ..Default::default() };
+        send!(service, "create the tenant", placement, place_tenant, request)?;
+        info!(tenant = self.object.key.name, namespace = self.object.key.namespace, "tenant created");
+        Ok(())
+    }
+
+    pub(super) async fn update(
+        &self,
+        service: &Client,
+        spec: v1::TenantSpec,
+        expected_revision: Option<v1::Revision>,
+    ) -> Result<(), Error> {
+        let (request_id, name) = (request_id(), self.object.key.name.clone());
+        let request = v1::UpdateTenantRequest { request_id, name, spec: Some(spec), expected_revision, ..Default::default() };
+        let warnings = send!(service, "update the tenant", placement, update_tenant, request)?.warnings;
+        let message = [vec!["the tenant has got the object's spec".to_owned()], warnings.clone()].concat().join("; ");
+        self.record("Updated", !warnings.is_empty(), &message).await;
+        Ok(())
+    }
+
+    /// Deletes the tenant of an object that confirms its deletion. Ends without an error if the tenant stays for good.
+    pub(super) async fn delete(&self, service: &Client) -> Result<(), Error> {
+        match self.tenant_to_delete(service).await? {
+            Err(why) => self.record("TenantKept", true, &format!("the tenant is not deleted, because {why}")).await,
+            Ok(tenant) if is_deleted(&tenant) => {}
+            Ok(v1::Tenant { name, revision: expected_revision, .. }) => {
+                let request = v1::ReleaseTenantRequest { request_id: request_id(), name, expected_revision, ..Default::default() };
+                send!(service, "delete the tenant", placement, release_tenant, request)?;
+                self.record("TenantDeleted", false, "the tenant is deleted; its class says how long the volumes stay").await;
+            }
+        }
+        Ok(())
+    }
+
+    /// The tenant, or why the confirmation does not count. Reads everything again, because the watches may be behind.
+    async fn tenant_to_delete(&self, service: &Client) -> Result<Result<v1::Tenant, String>, Error> {
+        let (object, name) = (&self.object, self.object.key.name.clone());
+        for (kind, name) in [(core("Namespace"), object.key.namespace.as_str()), (definitions(), definition::NAME)] {
+            let found = Api::<DynamicObject>::all_with(self.kube.clone(), &kind).get_opt(name).await;
+            let found = found.map_err(|error| failed(&format!("read {} {name}", kind.kind), &error))?.map(|it| it.metadata);
+            // A younger one has replaced the one in which the object was.
+            let is_kept =
+                found.is_some_and(|it| it.deletion_timestamp.is_none() && it.creation_timestamp.is_some_and(|it| it.0 <= object.created));
+            if !is_kept {
+                return Ok(Err(format!("the whole {} is being deleted", kind.kind)));
+            }
+        }
+        let tenant = match service.tenant(&name, false).await {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Err("the placement service does not know it".to_owned())),
+            found => found?,
+        };
+        let is_allowed = tenant.spec.as_ref().is_some_and(|spec| self.owners.allows(&spec.owner));
+        if !is_allowed || !object.has(&tenant) || object.status.uid.as_ref() != Some(&tenant.uid) {
+            return Ok(Err("it does not belong to this object".to_owned()));
+        }
+        // A restore of the API server can bring back a deletion that was carried out and undone.
+        let events =
+            send!(service, "read the tenant's events", placement, list_tenant_events, v1::ListTenantEventsRequest { name })?.events;
+        let began = object.deleted.unwrap_or_default().as_second();
+        let is_undone = events.iter().any(|event| event.kind == "undeleted" && event.time.is_some_and(|time| time.seconds > began));
+        Ok(if is_undone { Err("it was undeleted since".to_owned()) } else { Ok(tenant) })
+    }
+
+    /// What an object shows after a failed call. `None` after a conflict, which the next change in the watch explains.
+    pub(super) fn readiness_after(&self, error: &Error) -> Option<Readiness> {
+        let violations = match error.service.as_deref() {
+            Some(roadstead_client::Error::Call { status, .. }) => status.get_details_bad_request().map(|it| it.field_violations),
+            _ => None,
+        };
+        // Unlike the message, the violations do not name the tenant that has a hostname.
+        let fields = violations.filter(|_| !self.owners.allows_all());
+        let message = fields.map_or(error.message.clone(), |all| {
+            Vec::from_iter(all.iter().map(|it| format!("{}: {}", it.field, it.description))).join("; ")
+        });
+        Some(match error.kind {
+            ErrorKind::Conflict => return None,
+            ErrorKind::Unavailable => Readiness::new(Reason::ServiceUnavailable, message),
+            _ if self.object.deleted.is_some() => {
+                Readiness::new(Reason::Refused, format!("{message}. To keep the tenant, remove the annotation {CONFIRM_DELETION}"))
+            }
+            ErrorKind::Failed | ErrorKind::Invalid | ErrorKind::NotFound | ErrorKind::Permission => {
+                Readiness::new(Reason::Refused, message)
+            }
+        })
+    }
+
+    pub(super) async fn set_finalizer(&self, is_wanted: bool) -> Result<DynamicObject, Error> {
+        let others = self.object.finalizers.iter().map(String::as_str).filter(|name| *name != FINALIZER);
+        let finalizers = Vec::from_iter(others.chain(is_wanted.then_some(FINALIZER)));
+        let patch = json!({"metadata": {"resourceVersion": self.object.resource_version, "finalizers": finalizers}});
+        let written = self.objects(&resource()).patch(&self.object.key.name, &params(), &Patch::Merge(patch)).await;
+        written.map_err(|error| failed("write the finalizer", &error))
+    }
+
+    /// Also records an event if the object has become ready, or is stalled for a new reason.
+    pub(super) async fn write_status(&self, status: Status) -> Result<DynamicObject, Error> {
+        let patch = json!({"metadata": {"resourceVersion": self.object.resource_version}, "status": status});
+        let written = self.objects(&resource()).patch_status(&self.object.key.name, &params(), &Patch::Merge(patch)).await;
+        let (written, before) =
+            (written.map_err(|error| failed("write the status", &error))?, self.object.status.ready().map(|it| it.reason));
+        match status.ready() {
+            Some(now) if now.reason.is_ready() && !before.is_some_and(Reason::is_ready) => self.record("Ready", false, &now.message).await,
+            Some(now) if now.reason.is_stalled() && before != Some(now.reason) => {
+                self.record(&format!("{:?}", now.reason), true, &now.message).await;
+            }
+            Some(_) | None => {}
+        }
+        Ok(written)
+    }
+
+    /// Logs a message, and tries to create an Event. A namespace that is being deleted accepts no Events.
+    async fn record(&self, reason: &str, is_warning: bool, text: &str) {
+        let (object, kind, now) = (&self.object, resource(), format!("{:.0}", jiff::Timestamp::now()));
+        let (name, namespace) = (&object.key.name, &object.key.namespace);
+        info!(tenant = name, namespace, reason, text, "event");
+        let about: Value =
+            json!({"apiVersion": kind.api_version, "kind": kind.kind, "name": name, "namespace": namespace, "uid": object.uid});
+        let mut event = DynamicObject::new("", &core("Event")).data(json!({
+            "involvedObject": about, "reason": reason, "message": text, "type": if is_warning { "Warning" } else { "Normal" },
+            "source": {"component": MANAGER}, "firstTimestamp": now, "lastTimestamp": now, "count": 1,
+        }));
+        (event.metadata.name, event.metadata.generate_name) = (None, Some(format!("{name}-")));
+        if let Err(error) = self.objects(&core("Event")).create(&PostParams::default(), &event).await {
+            debug!(tenant = name, namespace, %error, "event not created");
+        }
+    }
+
+    fn objects(&self, kind: &ApiResource) -> Api<DynamicObject> {
+        Api::namespaced_with(self.kube.clone(), &self.object.key.namespace, kind)
+    }
+}
+
+fn params() -> PatchParams {
+    PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() }
+}
+
+/// The service's present verdicts about tenants, in the order of their names in the request.
+pub(super) async fn verdicts(service: &Client, names: Vec<String>) -> Result<Vec<v1::Verdict>, roadstead_client::Error> {
+    debug!(tenants = names.len(), "asking for verdicts");
+    let request = v1::WaitTenantsRequest { names, timeout: Some(prost_types::Duration::default()), ..Default::default() };
+    Ok(send!(service, "ask for verdicts", placement, wait_tenants, request)?.verdicts)
+}

@@ -1,0 +1,266 @@
+//! Decides the next step for one object. It has no I/O, and takes the time as an argument.
+
+use roadstead_api::v1;
+use roadstead_wire::tenant_state::{has_desired_state, state_of};
+
+use super::object::{TAKE_OVER, TenantObject, is_deleted, mark_of};
+use super::owners::NamespaceOwners;
+use super::status::{Readiness, Reason, Status};
+
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum Step {
+    Place(v1::TenantSpec),
+    /// With the revision of the tenant that the spec was compared with.
+    Update(v1::TenantSpec, Option<v1::Revision>),
+    /// Delete the tenant, unless the confirmation does not count.
+    Delete,
+    /// Ask the service for its verdict.
+    Judge,
+    SetFinalizer(bool),
+    WriteStatus(Status),
+}
+
+/// What the bridge knows about the placement service.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Service {
+    Connecting,
+    Unavailable(String),
+    /// The bridge has all tenants, and follows their changes.
+    Followed,
+}
+
+/// The results of earlier steps. They are forgotten when the tenant or the object's request changes.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Results {
+    /// Whether the service has accepted the spec. The watch may not show that yet, or the service may store the spec in another form.
+    pub(super) is_accepted: bool,
+    /// The service's refusal or verdict.
+    pub(super) answer: Option<Readiness>,
+}
+
+pub(super) struct Facts<'a> {
+    pub(super) object: &'a TenantObject,
+    pub(super) owners: &'a NamespaceOwners,
+    pub(super) service: &'a Service,
+    /// The tenant with the object's name.
+    pub(super) tenant: Option<&'a v1::Tenant>,
+    /// Whether the namespace that has marked this tenant still has an object for it.
+    pub(super) has_holder: bool,
+    pub(super) is_cluster_silent: bool,
+    pub(super) results: &'a Results,
+    /// Whether [`Step::Delete`] has ended.
+    pub(super) is_released: bool,
+    pub(super) now: jiff::Timestamp,
+}
+
+impl Facts<'_> {
+    /// `None` if nothing is to do.
+    pub(super) fn next_step(&self) -> Option<Step> {
+        let object = self.object;
+        let must_delete = object.confirms_deletion && !self.is_released;
+        match object.deleted {
+            Some(_) if must_delete => return self.ask(Step::Delete),
+            Some(_) => return object.has_finalizer().then_some(Step::SetFinalizer(false)),
+            None if object.has_finalizer() != must_delete => return Some(Step::SetFinalizer(must_delete)),
+            None => {}
+        }
+        let declared = match &object.declared {
+            Ok(declared) => declared,
+            Err(problems) => return self.show(Reason::Invalid, problems),
+        };
+        if let Err(why) = self.owners.check(&declared.spec) {
+            return self.show(Reason::OwnerNotAllowed, why);
+        }
+        match self.service {
+            Service::Unavailable(why) if object.status.observed_generation != object.generation => {
+                return self.show(Reason::ServiceUnavailable, why);
+            }
+            Service::Connecting | Service::Unavailable(_) => return None,
+            Service::Followed => {}
+        }
+        let Some(tenant) = self.tenant else {
+            if object.status.uid.is_some() {
+                let next = "If a restore has made it an orphan, take it back. For a new, empty tenant, create this object again";
+                return self.show(Reason::Missing, format!("the placement service no longer has this tenant. {next}"));
+            }
+            return self.ask(Step::Place(declared.change(&object.key, None).filter(|_| !self.results.is_accepted)?));
+        };
+        if let Some(why) = self.why_foreign(tenant) {
+            return self.show(Reason::NameInUse, why);
+        }
+        if is_deleted(tenant) {
+            let next = format!("`roadstead undelete {}` brings it back while its volumes are kept", tenant.name);
+            return self.show(Reason::Deleted, format!("the tenant is deleted; {next}"));
+        }
+        match declared.change(&object.key, Some(tenant)).filter(|_| !self.results.is_accepted) {
+            Some(spec) => self.ask(Step::Update(spec, tenant.revision)),
+            None => self.readiness(tenant),
+        }
+    }
+
+    /// Why the object may not manage the tenant with its name.
+    fn why_foreign(&self, tenant: &v1::Tenant) -> Option<String> {
+        match mark_of(tenant) {
+            _ if !self.may_see(tenant) => Some("a tenant of another owner has this name".to_owned()),
+            _ if self.object.has(tenant) => None,
+            Some(other) if self.has_holder => Some(format!("the object with this name in the namespace {other} manages the tenant")),
+            _ if self.object.takes_over => None,
+            _ => Some(format!("a tenant with this name exists. To give it this spec, add the annotation {TAKE_OVER}: \"true\"")),
+        }
+    }
+
+    fn may_see(&self, tenant: &v1::Tenant) -> bool {
+        tenant.spec.as_ref().is_some_and(|spec| self.owners.allows(&spec.owner))
+    }
+
+    /// Only a verdict makes an object ready. It then stays ready while its spec stays, and its tenant has no trouble.
+    fn readiness(&self, tenant: &v1::Tenant) -> Option<Step> {
+        if self.is_cluster_silent {
+            return self.show(Reason::AgentSilent, "the agent of the tenant's cluster does not report");
+        }
+        let (status, reached) = (&self.object.status, Readiness::reached(state_of(tenant)));
+        let was_ready = status.observed_generation == self.object.generation
+            && status.uid.as_ref() == Some(&tenant.uid)
+            && status.ready().is_some_and(|ready| ready.reason.is_ready());
+        if has_desired_state(tenant) && (was_ready || !reached.reason.is_ready()) {
+            return self.show(reached.reason, reached.message);
+        }
+        self.ask(Step::Judge)
+    }
+
+    /// A call to the service, unless its answer is known.
+    fn ask(&self, step: Step) -> Option<Step> {
+        self.results.answer.as_ref().map_or(Some(step), |answer| self.show(answer.reason, &answer.message))
+    }
+
+    fn show(&self, reason: Reason, message: impl AsRef<str>) -> Option<Step> {
+        let (object, own) = (self.object, self.tenant.filter(|tenant| self.may_see(tenant) && self.object.has(tenant)));
+        let status = object.status.next(object.generation, &Readiness::new(reason, message), own, self.now);
+        (status != object.status).then_some(Step::WriteStatus(status))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::super::object::MARK;
+    use super::*;
+
+    struct Case {
+        object: TenantObject,
+        tenant: Option<v1::Tenant>,
+        service: Service,
+        results: Results,
+        has_holder: bool,
+        is_cluster_silent: bool,
+    }
+
+    impl Case {
+        /// An object of the namespace `team`, and its running tenant.
+        fn new() -> Self {
+            let object =
+                json!({"metadata": {"name": "anvils", "namespace": "team", "generation": 1}, "spec": {"owner": "acme", "class": "shop"}});
+            let spec = v1::TenantSpec {
+                owner: "acme".to_owned(),
+                class: "shop".to_owned(),
+                version: "1.0.0".to_owned(),
+                labels: [(MARK.to_owned(), "team".to_owned())].into(),
+                ..Default::default()
+            };
+            let status = Some(v1::TenantStatus { phase: v1::Phase::Running.into(), ..Default::default() });
+            let tenant =
+                Some(v1::Tenant { name: "anvils".to_owned(), uid: "1".to_owned(), spec: Some(spec), status, ..Default::default() });
+            let object = TenantObject::read(serde_json::from_value(object).unwrap());
+            Self { object, tenant, service: Service::Followed, results: Results::default(), has_holder: false, is_cluster_silent: false }
+        }
+
+        fn ready() -> Self {
+            let mut case = Self::new();
+            case.results.answer = Some(Readiness::reached(v1::TenantState::Running));
+            assert_eq!(case.write(), Reason::Running);
+            Self { results: Results::default(), ..case }
+        }
+
+        fn step(&self) -> Option<Step> {
+            let Self { object, tenant, service, results, .. } = self;
+            let (owners, now) = (&"team=acme".parse().unwrap(), jiff::Timestamp::UNIX_EPOCH);
+            let (tenant, has_holder, is_cluster_silent) = (tenant.as_ref(), self.has_holder, self.is_cluster_silent);
+            Facts { object, owners, service, tenant, has_holder, is_cluster_silent, results, is_released: false, now }.next_step()
+        }
+
+        /// Carries out the next step, which must write the status and be the last one.
+        fn write(&mut self) -> Reason {
+            let Some(Step::WriteStatus(status)) = self.step() else { panic!("{:?}", self.step()) };
+            self.object.status = status;
+            assert_eq!(self.step(), None);
+            self.object.status.ready().unwrap().reason
+        }
+
+        fn spec(&mut self) -> &mut v1::TenantSpec {
+            self.tenant.as_mut().unwrap().spec.as_mut().unwrap()
+        }
+
+        fn status(&mut self) -> &mut v1::TenantStatus {
+            self.tenant.as_mut().unwrap().status.as_mut().unwrap()
+        }
+    }
+
+    #[test]
+    fn each_generation_needs_a_verdict_to_be_ready() {
+        assert_eq!(Case::new().step(), Some(Step::Judge));
+        let mut case = Case::ready();
+        case.object.generation = 2;
+        assert_eq!(case.step(), Some(Step::Judge));
+    }
+
+    #[test]
+    fn a_trouble_or_a_silent_cluster_ends_readiness() {
+        assert_eq!(Case { is_cluster_silent: true, ..Case::ready() }.write(), Reason::AgentSilent);
+        let mut case = Case::ready();
+        case.status().trouble = Some(v1::Trouble { kind: v1::trouble::Kind::Waits.into(), ..Default::default() });
+        assert_eq!(case.step(), Some(Step::Judge));
+    }
+
+    #[test]
+    fn roll_outs_moves_sleep_and_hibernation_change_only_the_status() {
+        let mut case = Case::ready();
+        case.spec().version = "2.0.0".to_owned();
+        case.status().binding = Some(v1::Binding { cluster: "eu-2".to_owned(), ..Default::default() });
+        case.status().set_state(v1::TenantState::Asleep);
+        assert_eq!(case.write(), Reason::Asleep);
+        assert_eq!((case.object.status.class.as_deref(), case.object.status.cluster.as_deref()), (Some("shop@2.0.0"), Some("eu-2")));
+        case.spec().set_desired(v1::Desired::Hibernated);
+        case.status().set_state(v1::TenantState::Hibernated);
+        assert_eq!(case.write(), Reason::Hibernated);
+    }
+
+    #[test]
+    fn an_object_creates_only_one_tenant() {
+        assert!(matches!(Case { tenant: None, ..Case::new() }.step(), Some(Step::Place(_))));
+        assert_eq!(Case { tenant: None, ..Case::ready() }.write(), Reason::Missing);
+    }
+
+    #[test]
+    fn a_tenant_is_taken_over_only_on_request_and_not_from_another_object_or_owner() {
+        let mut case = Case::new();
+        case.spec().labels.insert(MARK.to_owned(), "other".to_owned());
+        assert_eq!((case.write(), &case.object.status.uid), (Reason::NameInUse, &None));
+        case.object.takes_over = true;
+        assert!(matches!(case.step(), Some(Step::Update(spec, _)) if spec.labels[MARK] == "team"));
+        case.has_holder = true;
+        assert_eq!(case.write(), Reason::NameInUse);
+
+        let mut case = Case::new();
+        (case.object.takes_over, case.spec().owner) = (true, "globex".to_owned());
+        assert_eq!((case.write(), &case.object.status.class), (Reason::NameInUse, &None));
+    }
+
+    #[test]
+    fn an_outage_of_the_service_shows_only_in_changed_objects() {
+        let mut case = Case { service: Service::Unavailable("no leader".to_owned()), tenant: None, ..Case::ready() };
+        assert_eq!(case.step(), None);
+        case.object.generation = 2;
+        assert_eq!((case.write(), case.object.status.uid.as_deref()), (Reason::ServiceUnavailable, Some("1")));
+    }
+}

@@ -1,0 +1,209 @@
+//! Reads an object of the kind `Tenant`, and prints an existing tenant as such an object.
+//!
+//! The spec is that of a tenant's document, with the tenant's labels in `spec.labels`: the object's own labels belong to Kubernetes.
+
+use std::path::Path;
+
+use kube::ResourceExt;
+use kube::api::DynamicObject;
+use roadstead_api::v1;
+use roadstead_documents::change::{Change, Difference};
+use roadstead_documents::document::{API_VERSION, Document, Kind, Spec};
+use roadstead_documents::files::load_text;
+use roadstead_documents::object::Object;
+use roadstead_documents::tenant::TenantSpec;
+use serde_json::{Value, json};
+
+use super::status::Status;
+
+/// The label of a tenant that names the namespace of its object.
+pub const MARK: &str = "roadstead.dev/bridge";
+/// The annotation with which an object asks for an existing tenant.
+pub(super) const TAKE_OVER: &str = "roadstead.dev/take-over";
+/// The annotation with which an object's deletion also deletes its tenant. Its value is the name, so it cannot be set for many objects at once.
+pub(super) const CONFIRM_DELETION: &str = "roadstead.dev/confirm-deletion";
+/// Only objects that confirm their deletion have this finalizer. So an outage of the bridge delays no other deletion.
+pub(super) const FINALIZER: &str = "roadstead.dev/delete-tenant";
+/// The most problems of an object that its status lists.
+const MAX_PROBLEMS: usize = 5;
+
+/// Identifies an object. Objects with the same name are neighbours in this order.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct Key {
+    pub(super) name: String,
+    pub(super) namespace: String,
+}
+
+/// A valid spec.
+#[derive(Debug)]
+pub(super) struct Declared {
+    pub(super) spec: TenantSpec,
+    has_desired: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct TenantObject {
+    pub(super) key: Key,
+    pub(super) uid: String,
+    pub(super) resource_version: String,
+    pub(super) generation: i64,
+    pub(super) created: jiff::Timestamp,
+    /// When the deletion of the object began.
+    pub(super) deleted: Option<jiff::Timestamp>,
+    pub(super) finalizers: Vec<String>,
+    pub(super) confirms_deletion: bool,
+    pub(super) takes_over: bool,
+    /// The spec, or its problems.
+    pub(super) declared: Result<Box<Declared>, String>,
+    pub(super) status: Status,
+}
+
+impl TenantObject {
+    pub(super) fn read(mut object: DynamicObject) -> Self {
+        let key = Key { name: object.name_any(), namespace: object.namespace().unwrap_or_default() };
+        let is_set = |annotation: &str, value: &str| match object.annotations().get(annotation) {
+            Some(other) if other != value => Err(format!("the annotation {annotation} must have the value \"{value}\"")),
+            found => Ok(found.is_some()),
+        };
+        let (confirms, takes_over) = (is_set(CONFIRM_DELETION, &key.name), is_set(TAKE_OVER, "true"));
+        let status = object.data.as_object_mut().and_then(|fields| fields.remove("status")).unwrap_or_default();
+        // A newer bridge may have written other conditions.
+        let only_uid = || Status { uid: status["uid"].as_str().map(str::to_owned), ..Status::default() };
+        let metadata = object.metadata;
+        Self {
+            uid: metadata.uid.unwrap_or_default(),
+            resource_version: metadata.resource_version.unwrap_or_default(),
+            generation: metadata.generation.unwrap_or_default(),
+            created: metadata.creation_timestamp.map(|time| time.0).unwrap_or_default(),
+            deleted: metadata.deletion_timestamp.map(|time| time.0),
+            finalizers: metadata.finalizers.unwrap_or_default(),
+            confirms_deletion: confirms == Ok(true),
+            takes_over: takes_over == Ok(true),
+            declared: confirms.and(takes_over).and_then(|_| Declared::read(&key.name, object.data)).map(Box::new),
+            status: serde_json::from_value(status.clone()).unwrap_or_else(|_| only_uid()),
+            key,
+        }
+    }
+
+    pub(super) fn has_finalizer(&self) -> bool {
+        self.finalizers.iter().any(|finalizer| finalizer == FINALIZER)
+    }
+
+    /// Whether two versions of an object ask for the same.
+    pub(super) fn asks_for_same(&self, other: &Self) -> bool {
+        let order = |it: &Self| (it.generation, it.deleted.is_some(), it.confirms_deletion, it.takes_over);
+        self.uid == other.uid && order(self) == order(other)
+    }
+
+    /// Whether a tenant belongs to this object. The UID counts if the label was removed, as by a restore of the service.
+    pub(super) fn has(&self, tenant: &v1::Tenant) -> bool {
+        mark_of(tenant).map_or(self.status.uid.as_ref() == Some(&tenant.uid), |namespace| namespace == self.key.namespace)
+    }
+}
+
+impl Declared {
+    /// `document` has the fields of the object, without metadata and status.
+    fn read(name: &str, mut document: Value) -> Result<Self, String> {
+        let spec = document.get_mut("spec").and_then(Value::as_object_mut).ok_or("`spec` is missing")?;
+        let (labels, has_desired) = (spec.remove("labels"), spec.contains_key("desired"));
+        (document["apiVersion"], document["kind"]) = (json!(API_VERSION), json!(Kind::Tenant.name()));
+        document["metadata"] = labels.map_or_else(|| json!({"name": name}), |labels| json!({"name": name, "labels": labels}));
+        let mut loaded = load_text("", Path::new(""), document.to_string().as_bytes(), |_| Ok(())).map_err(|bad| {
+            let problems = bad.0.iter().take(MAX_PROBLEMS).map(|it| match it.field.replace("metadata.labels", "spec.labels") {
+                field if field.is_empty() => it.message.clone(),
+                field => format!("{field}: {}", it.message),
+            });
+            Vec::from_iter(problems).join("; ")
+        })?;
+        match loaded.pop().map(|item| item.document.spec) {
+            Some(Spec::Tenant(spec)) => Ok(Self { spec: *spec, has_desired }),
+            _ => Err("the object is not a tenant".to_owned()),
+        }
+    }
+
+    /// The spec that the tenant should get; `None` if it has this spec. Version, desired state and labels stay if the object omits them.
+    pub(super) fn change(&self, key: &Key, current: Option<&v1::Tenant>) -> Option<v1::TenantSpec> {
+        let (mut spec, stored) = (self.spec.clone(), current.and_then(|tenant| tenant.spec.as_ref()).map(TenantSpec::from));
+        if let Some(stored) = stored {
+            spec.desired = if self.has_desired { spec.desired } else { stored.desired };
+            spec.labels = spec.labels.or(stored.labels);
+        }
+        spec.labels.get_or_insert_default().insert(MARK.to_owned(), key.namespace.clone());
+        let document = Document { name: key.name.clone(), spec: Spec::Tenant(Box::new(spec)) };
+        let change = Change::between(&document, current.map(|tenant| Object::Tenant(Box::new(tenant.clone()))));
+        match (change.difference(), change.desired) {
+            (Difference::Created | Difference::Configured, Object::Tenant(tenant)) => tenant.spec,
+            _ => None,
+        }
+    }
+}
+
+/// The namespace that manages a tenant.
+#[must_use]
+pub fn mark_of(tenant: &v1::Tenant) -> Option<&str> {
+    tenant.spec.as_ref()?.labels.get(MARK).map(String::as_str)
+}
+
+#[must_use]
+pub fn is_deleted(tenant: &v1::Tenant) -> bool {
+    tenant.status.as_ref().is_some_and(|it| matches!(it.phase(), v1::Phase::Releasing | v1::Phase::Retained | v1::Phase::Purging))
+}
+
+/// An object that takes a tenant over and changes nothing. It leaves the version to roll-outs, and hibernation to operators.
+#[must_use]
+pub fn exported(tenant: &v1::Tenant, namespace: &str) -> Value {
+    let mut stored = tenant.spec.clone().unwrap_or_default();
+    stored.labels.remove(MARK);
+    let mut spec = json!(TenantSpec { class: stored.class.clone(), namespace: None, ..TenantSpec::from(&stored) });
+    if let Some(fields) = spec.as_object_mut() {
+        fields.remove("desired");
+        fields.extend((!stored.labels.is_empty()).then(|| ("labels".to_owned(), json!(stored.labels))));
+    }
+    let metadata = json!({"name": tenant.name, "namespace": namespace, "annotations": {TAKE_OVER: "true"}});
+    json!({"apiVersion": API_VERSION, "kind": Kind::Tenant.name(), "metadata": metadata, "spec": spec})
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(object: Value) -> TenantObject {
+        TenantObject::read(serde_json::from_value(object).unwrap())
+    }
+
+    #[test]
+    fn a_problem_names_its_field() {
+        let spec = json!({"owner": "acme", "class": "shop"});
+        let with = |field: &str, value: Value| {
+            let mut spec = spec.clone();
+            spec[field] = value;
+            json!({"metadata": {"name": "anvils"}, "spec": spec})
+        };
+        for (object, expected) in [
+            (with("hostname", json!(["a.example"])), "did you mean `hostnames`"),
+            (with("constraints", json!({"region": ["eu"]})), "did you mean `regions`"),
+            (with("labels", json!({"a b": "c"})), "spec.labels"),
+            (json!({"metadata": {"name": "anvils"}, "spec": spec, "hostnames": []}), "unknown field `hostnames`"),
+            (json!({"metadata": {"name": "anvils.example"}, "spec": spec}), "metadata.name"),
+            (json!({"metadata": {"name": "anvils", "annotations": {CONFIRM_DELETION: "true"}}, "spec": spec}), "the value \"anvils\""),
+        ] {
+            let object = read(object);
+            assert!(object.declared.as_ref().is_err_and(|why| why.contains(expected)) && !object.confirms_deletion, "{object:?}");
+        }
+    }
+
+    #[test]
+    fn an_exported_tenant_gets_only_the_mark() {
+        let spec: TenantSpec = serde_json::from_value(json!({
+            "owner": "acme", "class": "shop@1.0.0", "namespace": "adopted", "desired": "Hibernated", "hostnames": ["a.example"],
+            "values": {"text": "yes\n\u{e4}\u{1f600}", "number": 1.5, "nothing": null}, "volumes": {"data": "5Gi"}, "priority": 3,
+            "deletionProtection": true, "denyEgress": true, "sleep": {"after": "never"}, "constraints": {"regions": ["eu"]},
+        }))
+        .unwrap();
+        let mut stored = v1::TenantSpec { labels: [("plan".to_owned(), "pro".to_owned())].into(), ..v1::TenantSpec::from(&spec) };
+        let tenant = v1::Tenant { name: "anvils".to_owned(), spec: Some(stored.clone()), ..Default::default() };
+        let object = read(exported(&tenant, "shops"));
+        stored.labels.insert(MARK.to_owned(), "shops".to_owned());
+        assert_eq!(object.declared.unwrap().change(&object.key, Some(&tenant)), Some(stored));
+    }
+}

@@ -1,0 +1,182 @@
+//! Compares the routes of the fleet with the existing `DNSEndpoint` objects.
+//!
+//! Each object records the history of the service in which its name had a route. A restored or replaced service has another history, and
+//! may not know tenants that still run. So only an object of the present history is ever deleted.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use roadstead_api::v1;
+use serde_json::{Value, json};
+
+use crate::objects::text;
+
+/// The label that selects the objects of the export, with its value.
+pub(super) const MANAGED_BY: (&str, &str) = ("app.kubernetes.io/managed-by", "roadstead-dns");
+const HISTORY: &str = "roadstead.dev/history";
+/// Leaves room for the digest in an object's name.
+const MAX_READABLE_CHARS: usize = 40;
+
+/// The records of one DNS name.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Records {
+    /// The list `spec.endpoints`, as JSON text.
+    endpoints: String,
+    history: String,
+}
+
+impl Records {
+    /// The DNS name and the records of an existing object. `None` if the export has not given the object its name.
+    pub(super) fn read(object: &Value) -> Option<(String, Self)> {
+        let (endpoints, metadata) = (&object["spec"]["endpoints"], &object["metadata"]);
+        let dns_name = endpoints[0]["dnsName"].as_str().filter(|dns_name| metadata["name"] == object_name(dns_name))?;
+        Some((dns_name.to_owned(), Self { endpoints: endpoints.to_string(), history: text(&metadata["annotations"][HISTORY]).to_owned() }))
+    }
+
+    pub(super) fn manifest(&self, dns_name: &str) -> Value {
+        json!({
+            "apiVersion": "externaldns.k8s.io/v1alpha1", "kind": "DNSEndpoint",
+            "metadata": {"name": object_name(dns_name), "labels": {(MANAGED_BY.0): MANAGED_BY.1}, "annotations": {HISTORY: self.history}},
+            "spec": {"endpoints": serde_json::from_str::<Value>(&self.endpoints).unwrap_or_default()},
+        })
+    }
+}
+
+/// The name of the object for a DNS name. The digest keeps two names apart whose readable parts are equal.
+#[must_use]
+pub fn object_name(dns_name: &str) -> String {
+    let readable: String = dns_name.replace('*', "any").replace('.', "-").chars().take(MAX_READABLE_CHARS).collect();
+    format!("{readable}-{}", &blake3::hash(dns_name.as_bytes()).to_hex()[..20])
+}
+
+/// One of [`Plan::changes`], for people.
+#[must_use]
+pub fn change_line(dns_name: &str, records: Option<&Records>) -> String {
+    format!("dnsendpoint/{} {}: {dns_name}", object_name(dns_name), records.map_or("deleted", |_| "written"))
+}
+
+/// The settings of the export.
+#[derive(Clone, Debug)]
+pub struct Zone {
+    /// The domain of the stable names, in lower case and without a trailing dot.
+    pub name: String,
+    pub ttl_s: u64,
+}
+
+/// Why a DNS name is left as it is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Left {
+    /// The hostname is in the zone, and is not its tenant's stable name. It could be that of another owner's tenant.
+    Reserved,
+    /// The tenant's cluster has reported no address.
+    NoAddress,
+    /// The name had a route before the service was restored or replaced.
+    OfOtherHistory,
+}
+
+/// The differences between routes and objects, by DNS name.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Plan {
+    /// `None` deletes the object.
+    pub changes: Vec<(String, Option<Records>)>,
+    pub left: BTreeSet<(Left, String)>,
+}
+
+impl Zone {
+    /// `routes` must be all routes of the service in `history`, by their hostnames.
+    pub(super) fn plan(&self, routes: &BTreeMap<String, v1::Route>, existing: &BTreeMap<String, Records>, history: &str) -> Plan {
+        let (mut plan, mut wanted, suffix) = (Plan::default(), BTreeMap::new(), format!(".{}", self.name));
+        for (hostname, route) in routes {
+            let stable = format!("{}{suffix}", route.tenant);
+            if *hostname != stable && (hostname.ends_with(&suffix) || *hostname == self.name) {
+                plan.left.insert((Left::Reserved, hostname.clone()));
+            } else {
+                wanted.insert(hostname.clone(), &route.addresses);
+            }
+            wanted.insert(stable, &route.addresses);
+        }
+        for (name, records) in existing.iter().filter(|(name, _)| !wanted.contains_key(*name)) {
+            if records.history == history {
+                plan.changes.push((name.clone(), None));
+            } else {
+                plan.left.insert((Left::OfOtherHistory, name.clone()));
+            }
+        }
+        for (name, addresses) in wanted {
+            let records = Records { endpoints: self.endpoints(&name, addresses).to_string(), history: history.to_owned() };
+            if addresses.is_empty() {
+                plan.left.insert((Left::NoAddress, name));
+            } else if existing.get(&name) != Some(&records) {
+                plan.changes.push((name, Some(records)));
+            }
+        }
+        plan
+    }
+
+    /// A name with a CNAME record may have no other record, so IP addresses win over hostnames.
+    fn endpoints(&self, name: &str, addresses: &[String]) -> Value {
+        let mut by_type = BTreeMap::<_, Vec<_>>::new();
+        for address in addresses {
+            if let Ok(ip) = address.parse::<IpAddr>() {
+                by_type.entry(if ip.is_ipv4() { "A" } else { "AAAA" }).or_default().push(address);
+            }
+        }
+        if by_type.is_empty() {
+            by_type.extend(addresses.first().map(|first| ("CNAME", vec![first])));
+        }
+        let endpoint = |(kind, targets)| json!({"dnsName": name, "recordTTL": self.ttl_s, "recordType": kind, "targets": targets});
+        by_type.into_iter().map(endpoint).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn plan(routes: &[(&str, &str, &str)], existing: &BTreeMap<String, Records>, history: &str) -> Plan {
+        let route = |&(hostname, tenant, addresses): &(&str, &str, &str)| {
+            let addresses = addresses.split_terminator(',').map(str::to_owned).collect();
+            (hostname.to_owned(), v1::Route { tenant: tenant.to_owned(), addresses, ..Default::default() })
+        };
+        Zone { name: "fleet.example".to_owned(), ttl_s: 60 }.plan(&routes.iter().map(route).collect(), existing, history)
+    }
+
+    fn written(routes: &[(&str, &str, &str)]) -> BTreeMap<String, Records> {
+        let changes = plan(routes, &BTreeMap::new(), "1").changes;
+        changes.into_iter().map(|(name, records)| Records::read(&records.unwrap().manifest(&name)).unwrap()).collect()
+    }
+
+    #[test]
+    fn a_name_has_addresses_or_one_alias() {
+        for (addresses, expected) in
+            [("a.example,b.example", "CNAME a.example"), ("a.example,192.0.2.1,2001:db8::1", "A 192.0.2.1,AAAA 2001:db8::1")]
+        {
+            let objects = written(&[("shop.example", "shop", addresses)]);
+            assert_eq!(Vec::from_iter(objects.keys()), ["shop.example", "shop.fleet.example"]);
+            let endpoints: Vec<Value> = serde_json::from_str(&objects["shop.fleet.example"].endpoints).unwrap();
+            let found = endpoints.iter().map(|it| format!("{} {}", text(&it["recordType"]), text(&it["targets"][0])));
+            assert_eq!(Vec::from_iter(found).join(","), expected);
+            assert_eq!(plan(&[("shop.example", "shop", addresses)], &objects, "1"), Plan::default());
+        }
+    }
+
+    #[test]
+    fn records_go_only_with_a_route_of_the_same_history() {
+        let existing = written(&[("shop.example", "shop", "192.0.2.1")]);
+        assert_eq!(plan(&[], &existing, "1").changes, ["shop.example", "shop.fleet.example"].map(|name| (name.to_owned(), None)));
+        for kept in [plan(&[], &existing, "2"), plan(&[("shop.example", "shop", "")], &existing, "1")] {
+            assert_eq!((kept.changes.len(), kept.left.len()), (0, 2));
+        }
+    }
+
+    #[test]
+    fn no_hostname_takes_the_stable_name_of_another_tenant() {
+        let routes = [
+            ("shop.fleet.example", "thief", "192.0.2.9"),
+            ("*.fleet.example", "thief", "192.0.2.9"),
+            ("own.fleet.example", "own", "192.0.2.1"),
+        ];
+        assert_eq!(Vec::from_iter(written(&routes).into_keys()), ["own.fleet.example", "thief.fleet.example"]);
+        assert_ne!(object_name("*.a.example"), object_name("any.a.example"));
+    }
+}
