@@ -91,3 +91,14 @@ backup:
     limits: {memory: 2Gi}
   # Merged into the spec of the pod.
   podSpec: {}
+
+# Tenants from Kubernetes objects of the kind Tenant. With `certificates.secret`, that Secret also needs the files of
+# `roadstead pki issue client roadstead-bridge`, as bridge.crt and bridge.key.
+bridge:
+  # The owners whose tenants each namespace may declare, as in {team-a: [acme], shops: ["*"]}; no bridge if empty.
+  namespaces: {}
+  resources:
+    requests: {cpu: 100m, memory: 256Mi}
+    limits: {memory: 2Gi}
+  # Merged into the spec of the pod.
+  podSpec: {}

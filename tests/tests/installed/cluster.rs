@@ -244,11 +244,25 @@ async fn with_install(site: &Site) -> Result<()> {
     ensure!(["roadstead/roadstead-0", "roadstead-system/roadstead-agent-"].iter().all(|pod| bundle.contains(pod)), "a log is missing");
 
     restore_from_store(site, &bucket.location()).await?;
+    the_bridge_takes_a_tenant_over(site).await?;
 
     site.roadstead(&format!("uninstall {context} --delete-data --i-know"))?;
     drop(load_balancers);
     let left = site.kubectl("-n roadstead get all,pvc,secrets,configmaps -o name")?;
     ensure!(left.lines().all(|name| name.ends_with("kube-root-ca.crt")) && site.pods("app=web")?.len() == 2, "{left} are left");
+    Ok(())
+}
+
+async fn the_bridge_takes_a_tenant_over(site: &Site) -> Result<()> {
+    let pods = site.pods("app=web")?;
+    site.roadstead("install --bridge default=acme")?;
+    let file = site.write("one.yaml", site.roadstead("export tenants one --namespace default")?)?;
+    until("the kind is served", || async { site.kubectl(&format!("apply -f {}", file.display())) }).await?;
+    site.kubectl("wait tenant/one --for=condition=Ready --timeout=300s")?;
+    site.kubectl(r#"patch tenant/one --type=merge -p {"spec":{"priority":1}}"#)?;
+    site.kubectl("wait tenant/one --for=condition=Ready --timeout=300s")?;
+    ensure!(site.roadstead("get tenant one -o yaml")?.contains("priority: 1"), "the object was ready before its change");
+    ensure!(site.pods("app=web")? == pods, "a pod has restarted");
     Ok(())
 }
 

@@ -163,6 +163,7 @@ fn the_services_chart_has_the_objects_of_install() -> Result<()> {
         storage_class: Some("gp3".to_owned()),
         store: Some("s3:s3.example/tenants".to_owned()),
         service_annotations: vec![("internal".to_owned(), "true".to_owned())],
+        bridge: ["shops=*", "team=acme,globex"].map(|text| text.parse().expect("a namespace with owners")).into(),
         ..Settings::default()
     };
     let service = json!({"type": "LoadBalancer", "annotations": {"internal": "true"}});
@@ -172,9 +173,12 @@ fn the_services_chart_has_the_objects_of_install() -> Result<()> {
             "certificates": {"secret": manifests::PKI_SECRET}, "service": service, "relay": {"enabled": true, "service": service},
             "portal": {"enabled": true, "tlsSecret": manifests::PORTAL_SECRET},
             "backup": {"store": manifests::STORE, "credentialsSecret": manifests::STORE_SECRET},
+            "bridge": {"namespaces": {"team": ["acme", "globex"], "shops": ["*"]}},
         });
         let record = Record { settings: settings.clone(), is_once_pod: true, is_closed };
-        let installed = by_name([manifests::replicas(&record), manifests::others(&record), manifests::backup(&record)].concat());
+        let installed = by_name(
+            [manifests::replicas(&record), manifests::others(&record), manifests::backup(&record), manifests::bridge(&record)].concat(),
+        );
         let rendered = render_release("roadstead", "roadstead", "roadstead", &values)?;
         ensure!(rendered.keys().eq(installed.keys()), "the chart has {:?}, and install {:?}", rendered.keys(), installed.keys());
         for (name, object) in &rendered {

@@ -45,7 +45,7 @@ pub struct Hub<'a>(pub &'a KubeCluster);
 impl Hub<'_> {
     fn api(&self, kind: Kind<'_>) -> Api<DynamicObject> {
         match kind {
-            ("v1", "Namespace") => Api::all_with(self.0.client.clone(), &resource(kind)),
+            (_, "Namespace" | "ClusterRole" | "ClusterRoleBinding") => Api::all_with(self.0.client.clone(), &resource(kind)),
             _ => Api::namespaced_with(self.0.client.clone(), NAME, &resource(kind)),
         }
     }

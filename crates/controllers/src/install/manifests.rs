@@ -3,6 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use super::record::Record;
+use crate::bridge::definition;
 
 /// The namespace of the installation, and the name of the replicas' objects.
 pub const NAME: &str = "roadstead";
@@ -12,6 +13,8 @@ pub const PORTAL: &str = "roadstead-portal";
 pub const RELAY: &str = "roadstead-relay";
 /// The name of the Deployment that backs the service up.
 pub const BACKUP: &str = "roadstead-backup";
+/// The name of the bridge's objects.
+pub const BRIDGE: &str = "roadstead-bridge";
 /// The name of the installation's backup store.
 pub const STORE: &str = "default";
 /// The Secret with the credentials of that store.
@@ -98,6 +101,33 @@ pub fn others(record: &Record) -> Vec<Value> {
 #[must_use]
 pub fn backup(record: &Record) -> Vec<Value> {
     record.settings.store.iter().map(|_| deployment(BACKUP, 1, backup_pod(record))).collect()
+}
+
+/// The objects of the bridge. They are needed only if the record names a namespace for it.
+#[must_use]
+pub fn bridge(record: &Record) -> Vec<Value> {
+    const RBAC: &str = "rbac.authorization.k8s.io";
+    let rule =
+        |group: &str, resources: &str, verbs: &str| json!({"apiGroups": [group], "resources": words(resources), "verbs": words(verbs)});
+    let rules = [
+        rule(definition::GROUP, "tenants tenants/status", "list watch patch"),
+        with(rule("apiextensions.k8s.io", "customresourcedefinitions", "get create patch"), json!({"resourceNames": [definition::NAME]})),
+        rule("", "namespaces", "get"),
+        rule("", "events", "create"),
+    ];
+    let of_cluster = |kind: &str, body| {
+        with(json!({"apiVersion": format!("{RBAC}/v1"), "kind": kind, "metadata": {"name": BRIDGE, "labels": labels(BRIDGE)}}), body)
+    };
+    let subjects = [json!({"kind": "ServiceAccount", "name": BRIDGE, "namespace": NAME})];
+    vec![
+        object(("v1", "ServiceAccount"), BRIDGE, BRIDGE, json!({})),
+        of_cluster("ClusterRole", json!({"rules": rules})),
+        of_cluster(
+            "ClusterRoleBinding",
+            json!({"roleRef": {"apiGroup": RBAC, "kind": "ClusterRole", "name": BRIDGE}, "subjects": subjects}),
+        ),
+        with(deployment(BRIDGE, 1, bridge_pod(record)), json!({"spec": {"strategy": {"type": "Recreate"}}})),
+    ]
 }
 
 fn deployment(name: &str, replicas: u8, pod: Value) -> Value {
@@ -258,6 +288,24 @@ fn backup_pod(record: &Record) -> Value {
     let pki = pki_volume(json!([source(PKI_SECRET, &["backup.crt", "backup.key", "ca.crt"])]))[0].take();
     let volumes = [pki, json!({"name": "bucket", "secret": {"secretName": STORE_SECRET, "defaultMode": 0o440}})];
     pod(record, json!({"containers": [container(record, ["50m", "128Mi", "2Gi"], backup)], "volumes": volumes}))
+}
+
+fn bridge_pod(record: &Record) -> Value {
+    let (servers, files) = (each_replica("server", CLIENT_PORT), "--ca=/pki/ca.crt --cert=/pki/bridge.crt --key=/pki/bridge.key");
+    let namespaces = String::from_iter(record.settings.bridge.iter().map(|owners| format!("--namespace={owners} ")));
+    let bridge = json!({
+        "name": "bridge",
+        "command": words("roadstead bridge"),
+        "args": words(&format!("{namespaces}{servers} {files}")),
+        "volumeMounts": [{"name": "pki", "mountPath": "/pki", "readOnly": true}],
+    });
+    let fields = json!({
+        "serviceAccountName": BRIDGE,
+        "automountServiceAccountToken": true,
+        "containers": [container(record, ["100m", "256Mi", "2Gi"], bridge)],
+        "volumes": pki_volume(json!([source(PKI_SECRET, &["bridge.crt", "bridge.key", "ca.crt"])])),
+    });
+    pod(record, fields)
 }
 
 fn relay_pod(record: &Record) -> Value {

@@ -4,6 +4,7 @@ use clap::Args;
 use roadstead_core::model::Name;
 use serde::{Deserialize, Serialize};
 
+use crate::bridge::owners::NamespaceOwners;
 use crate::error::Error;
 use crate::join::names::IMAGE;
 
@@ -35,6 +36,11 @@ pub struct Settings {
     #[arg(long, value_name = "LOCATION", value_parser = bucket)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub store: Option<String>,
+    /// Run the bridge, and let the objects of the kind Tenant in a namespace declare the tenants of these owners; repeatable. `*` stands
+    /// for all owners, and NAMESPACE= removes a namespace.
+    #[arg(long, value_name = "NAMESPACE=OWNERS")]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub bridge: Vec<NamespaceOwners>,
     /// Name of the context that is written for you; fleet if omitted.
     #[arg(long, value_parser = name)]
     pub name: Option<String>,
@@ -93,7 +99,8 @@ impl Record {
     /// A flag would change the replicas' volumes, which a StatefulSet does not allow.
     pub fn updated(&self, flags: Settings) -> Result<Self, Error> {
         // Each admin may choose a name for the context. The stored name stays the default.
-        let Settings { image, pull_secret, storage_class, service_annotations, server, store, name: _, agent_may_read_keys, trial } = flags;
+        let Settings { image, pull_secret, storage_class, service_annotations, server, store, bridge, name: _, agent_may_read_keys, trial } =
+            flags;
         let mut settings = self.settings.clone();
         if storage_class.is_some_and(|class| Some(class) != settings.storage_class) || trial && !settings.trial {
             let error = Error::invalid("--storage-class and --trial cannot change after the first `install`");
@@ -113,6 +120,9 @@ impl Record {
             settings.service_annotations.retain(|(known, _)| *known != key);
             settings.service_annotations.extend((!value.is_empty()).then_some((key, value)));
         }
+        settings.bridge.retain(|known| bridge.iter().all(|given| given.namespace != known.namespace));
+        settings.bridge.extend(bridge.into_iter().filter(|given| !given.owners.is_empty()));
+        settings.bridge.sort();
         settings.store.take_if(|location| location.is_empty());
         settings.agent_may_read_keys |= agent_may_read_keys;
         Ok(Self { settings, ..*self })
@@ -146,6 +156,13 @@ mod tests {
         let updated = installed().updated(flags("--image a:2 --storage-class gp3 --service-annotation zone=")).unwrap();
         let settings = flags("--image a:2 --storage-class gp3 --service-annotation internal=true --agent-may-read-keys");
         assert_eq!(updated, Record { settings, ..installed() });
+    }
+
+    #[test]
+    fn a_namespace_of_the_bridge_is_replaced_or_removed_and_the_others_stay() {
+        let first = installed().updated(flags("--bridge c=* --bridge b=acme --bridge a=acme")).unwrap();
+        let second = first.updated(flags("--bridge a=globex --bridge b=")).unwrap();
+        assert_eq!(second.settings.bridge, flags("--bridge a=globex --bridge c=*").bridge);
     }
 
     #[test]

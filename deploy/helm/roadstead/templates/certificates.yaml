@@ -89,6 +89,22 @@ spec:
   usages: [digital signature, client auth]
   privateKey: {algorithm: ECDSA, size: 256, encoding: PKCS8}
 {{- end }}
+{{- if ($.Values.bridge | default dict).namespaces }}
+---
+apiVersion: cert-manager.io/v1
+kind: Certificate
+metadata:
+  name: {{ $name }}-bridge
+  namespace: {{ $.Release.Namespace }}
+  labels: {{ include "roadstead.labels" $ }}
+spec:
+  secretName: {{ $name }}-bridge
+  issuerRef: {{ toJson $issuer }}
+  commonName: client:roadstead-bridge
+  uris: ["roadstead://client/roadstead-bridge"]
+  usages: [digital signature, client auth]
+  privateKey: {algorithm: ECDSA, size: 256, encoding: PKCS8}
+{{- end }}
 {{- if ($.Values.portal | default dict).enabled }}
 ---
 # With this certificate, the portal signs the certificates of its callers.

@@ -87,6 +87,7 @@ impl Plan {
             Some(format!("Run three replicas with the image {}. Existing replicas restart one at a time, if they change.", self.image)),
             (!record.is_closed).then(|| "Restart the replicas once, so that none of them can create a second group.".to_owned()),
             Some("Run the portal and the relay.".to_owned()),
+            (!record.settings.bridge.is_empty()).then(|| "Run the bridge, which creates the kind Tenant in this cluster.".to_owned()),
             Some(format!("Write your context `{}`.", self.context)),
             record.settings.store.as_ref().map(|_| format!("Back the service up every hour, into the store `{STORE}`.")),
         ];
@@ -166,8 +167,11 @@ impl Install {
             ..Plan::default()
         };
         let majority = progress::majority(&hub.pods(NAME).await?);
+        let (bridge, unwanted) = bridge_objects(hub, record).await?;
+        plan.changes.extend(unwanted.iter().map(|object| format!("delete {}", shown(identity(object)))));
         for manifest in
-            [vec![manifests::namespace()], manifests::replicas(record), manifests::others(record), manifests::backup(record)].concat()
+            [vec![manifests::namespace()], manifests::replicas(record), manifests::others(record), bridge, manifests::backup(record)]
+                .concat()
         {
             let (kind, name) = identity(&manifest);
             if hub.read(kind, name).await?.is_some_and(|object| object["metadata"]["deletionTimestamp"].is_string()) {
@@ -221,7 +225,11 @@ impl Install {
         if hub.read(("v1", "Secret"), PORTAL_SECRET).await?.is_none() {
             write(hub, [certificates::for_portal()?]).await?;
         }
-        self.roll_out(hub, manifests::others(&record)).await?;
+        let (bridge, unwanted) = bridge_objects(hub, &record).await?;
+        self.roll_out(hub, [manifests::others(&record), bridge].concat()).await?;
+        for (kind, name) in unwanted.iter().map(identity) {
+            hub.delete(kind, name).await?;
+        }
 
         let is_current = home.save(context)?;
         let has_key = self.schedule_backups(hub, &record, &client, home, credentials).await?;
@@ -306,6 +314,19 @@ impl Install {
             None => self.steps.wait_for("the load balancer", || address(hub, NAME, CLIENT_PORT)).await,
         }
     }
+}
+
+/// The objects of the bridge that the record wants, and the existing ones that it no longer wants. The kind `Tenant` and its objects stay.
+async fn bridge_objects(hub: &Hub<'_>, record: &Record) -> Result<(Vec<Value>, Vec<Value>), Failure> {
+    let objects = manifests::bridge(record);
+    if !record.settings.bridge.is_empty() {
+        return Ok((objects, Vec::new()));
+    }
+    let mut existing = Vec::new();
+    for (kind, name) in objects.iter().rev().map(identity) {
+        existing.extend(hub.read(kind, name).await?);
+    }
+    Ok((Vec::new(), existing))
 }
 
 /// The file for a backup before the replicas restart, if they can still write one. Fails if a restart would stop the service.

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use roadstead_client::Context;
 use roadstead_controllers::install::hub::Trust;
-use roadstead_controllers::install::manifests::{NAME, PKI_SECRET, PORTAL, PORTAL_SECRET, secret};
+use roadstead_controllers::install::manifests::{BRIDGE, NAME, PKI_SECRET, PORTAL, PORTAL_SECRET, secret};
 use serde_json::Value;
 use x509_parser::num_bigint::BigUint;
 
@@ -98,6 +98,7 @@ impl Home {
         let (replica, issuer) = (ensure(Subject::new(Role::Replica, NAME))?, ensure(Subject::new(Role::Issuer, NAME))?);
         let (portal, admin) = (ensure(Subject::portal("portal"))?, ensure(admin())?);
         let backup = ensure(Subject::new(Role::Operator, "roadstead-backup"))?;
+        let bridge = ensure(Subject::new(Role::Client, BRIDGE))?;
         let files = [
             ("ca.crt", admin.ca_bundle),
             ("crl.pem", admin.crl),
@@ -109,6 +110,8 @@ impl Home {
             ("portal.key", portal.key),
             ("backup.crt", backup.certificate),
             ("backup.key", backup.key),
+            ("bridge.crt", bridge.certificate),
+            ("bridge.key", bridge.key),
         ];
         Ok(secret(PKI_SECRET, files.into_iter().map(|(key, path)| Ok((key, read(&path)?))).collect::<Result<Vec<_>, Failure>>()?))
     }

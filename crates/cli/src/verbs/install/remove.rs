@@ -42,8 +42,10 @@ impl Uninstall {
             return Err(failure.hint("check --kube-context; `helm uninstall` removes a service that Helm has installed"));
         };
         report.text(&format!("In the cluster `{}`:\n", self.steps.context_name()));
-        let (objects, claims) =
-            ([manifests::replicas(&record), manifests::others(&record), manifests::backup(&record)].concat(), Vec::from_iter(claims()));
+        let (objects, claims) = (
+            [manifests::replicas(&record), manifests::others(&record), manifests::backup(&record), manifests::bridge(&record)].concat(),
+            Vec::from_iter(claims()),
+        );
         // The record goes last, so that an interrupted run can be repeated.
         let stored = [
             (("v1", "Secret"), PKI_SECRET),
