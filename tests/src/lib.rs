@@ -25,3 +25,4 @@ pub mod http;
 pub mod testbed;
 pub mod joined;
 pub mod shops;
+pub mod bridged;

@@ -87,9 +87,11 @@ fn every_flag_in_deploy_exists() -> Result<()> {
     for flag in flags(&arguments.join(" ")).union(&flags(start)) {
         ensure!(known.contains(flag), "`roadstead server run` has no {flag}");
     }
-    for (file, command) in
-        [("kubernetes/cluster-profiles.yaml", &["export", "cluster-profiles"][..]), ("kubernetes/spill.yaml", &["spill"])]
-    {
+    for (file, command) in [
+        ("kubernetes/cluster-profiles.yaml", &["export", "cluster-profiles"][..]),
+        ("kubernetes/dns.yaml", &["export", "dns"]),
+        ("kubernetes/spill.yaml", &["spill"]),
+    ] {
         let (objects, known) = (documents(file)?, flags(&help(command)?));
         let arguments = &of_kind(&objects, "Deployment")?["spec"]["template"]["spec"]["containers"][0]["args"];
         for argument in arguments.as_array().context("a Deployment has no arguments")?.iter().filter_map(Value::as_str) {

@@ -5,6 +5,7 @@ mod agent_pods;
 mod backup_restore;
 mod backups;
 mod adoption;
+mod bridge;
 mod check;
 mod cluster_profiles;
 mod clusters_up;

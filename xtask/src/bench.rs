@@ -11,7 +11,7 @@ const WITH_PEER: [&str; 3] = ["durable-place", "durable-stream", "read"];
 /// Benchmarks that compare with a solver.
 const WITH_SOLVER: [&str; 3] = ["plan", "plan-small", "drain"];
 /// Benchmarks that run control planes of Kubernetes.
-const WITH_KUBERNETES: [&str; 7] = ["adopt", "inventory", "place-beside-kube", "sync-noop", "agent-restart", "drift", "bring-up"];
+const WITH_KUBERNETES: [&str; 8] = ["bridge", "adopt", "inventory", "place-beside-kube", "sync-noop", "agent-restart", "drift", "bring-up"];
 
 /// Runs a benchmark of the mover. These benchmarks need only the mover's own crate.
 fn copy(name: &str, arguments: &[String]) -> Result<bool> {

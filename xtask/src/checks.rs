@@ -29,7 +29,7 @@ const PRODUCT: &str = "product";
 /// The simulator's suite, which only computes.
 const SIMULATIONS: &str = "simulations";
 /// Suites that need a control plane of Kubernetes, slowest first.
-const CONTROL_PLANE_TESTS: [&str; 6] = ["interpreter", "agent_certificates", "join", "testbed", "inventory", "cluster_profiles"];
+const CONTROL_PLANE_TESTS: [&str; 7] = ["interpreter", "agent_certificates", "bridge", "join", "testbed", "inventory", "cluster_profiles"];
 /// Suites that also need nodes with real pods, slowest first.
 const NODE_TESTS: [&str; 9] = [
     REAL_CLUSTERS,
@@ -105,7 +105,7 @@ const CHECKS: [Check; 28] = [
     Check { name: "kubernetes", what: "tests with real Kubernetes, among them sleep, adoption, a move and a failover in one pair of clusters", slow: true, lane: Lane::Kubernetes, body: kubernetes },
     Check { name: MOVING, what: "moves, backups and sleep in local clusters", slow: true, lane: Lane::Units, body: moving },
     Check { name: CERTIFICATES, what: "certificates from cert-manager and an ACME server; runs only if it is named", slow: true, lane: Lane::Kubernetes, body: certificates },
-    Check { name: PLATFORMS, what: "the providers' classes, external-dns, Traefik, IPv6, traits of OpenShift, and the faults that `check` finds; runs only if it is named", slow: true, lane: Lane::Kubernetes, body: platforms },
+    Check { name: PLATFORMS, what: "the providers' classes, external-dns, Flux, Traefik, IPv6, traits of OpenShift, and the faults that `check` finds; runs only if it is named", slow: true, lane: Lane::Kubernetes, body: platforms },
     Check { name: ADOPTION, what: "namespaces of Helm and kubectl are adopted, moved, updated and released; a chart with CloudNativePG is imported and moved; runs only if it is named", slow: true, lane: Lane::Kubernetes, body: adoption },
     Check { name: BACKUPS, what: "PostgreSQL is backed up from CSI snapshots to S3 under load, and restored; runs only if it is named", slow: true, lane: Lane::Kubernetes, body: backups },
     Check { name: SLEEP, what: "a shop takes a spare, sleeps, wakes and moves in whole clusters; runs only if it is named", slow: true, lane: Lane::Kubernetes, body: sleep },

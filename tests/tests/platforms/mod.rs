@@ -7,3 +7,4 @@ mod openshift;
 mod external_dns;
 mod entries;
 mod changes;
+mod git;

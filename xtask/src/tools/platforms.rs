@@ -1,5 +1,5 @@
 //! Installs what only the step `platforms` needs: the definitions and classes of Cluster API's providers, a program with external-dns's
-//! planner, and a SOCKS proxy. The first build takes minutes.
+//! planner and Flux's library, and a SOCKS proxy. The first build takes minutes.
 
 use std::path::Path;
 

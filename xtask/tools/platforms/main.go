@@ -1,6 +1,8 @@
 // Runs code of other projects for the tests of the step `platforms`.
 //
 //	testbed-platforms records OLD NEW  prints the records that remain after external-dns has planned a change between two lists of addresses
+//	testbed-platforms zone LIST...     prints the records that remain after external-dns has planned each list of DNSEndpoints in turn
+//	testbed-platforms flux FILE        applies a file to the cluster of KUBECONFIG and waits until its objects are healthy, as Flux does
 //	testbed-platforms convert CLASS    converts a ClusterClass in JSON from v1beta1 to v1beta2, with the functions of Cluster API
 package main
 
@@ -24,24 +26,59 @@ const owner = "fleet"
 func main() {
 	switch {
 	case len(os.Args) == 4 && os.Args[1] == "records":
-		for _, record := range change(change(nil, os.Args[2]), os.Args[3]) {
+		for _, record := range change(change(nil, ofIngress(os.Args[2]), "upsert-only"), ofIngress(os.Args[3]), "upsert-only") {
 			fmt.Println(record.RecordType, strings.Join(record.Targets, " "))
+		}
+	case len(os.Args) > 2 && os.Args[1] == "zone":
+		if err := printZone(os.Args[2:]); err != nil {
+			log.Fatal(err)
+		}
+	case len(os.Args) == 3 && os.Args[1] == "flux":
+		if err := applyAndWait(os.Args[2]); err != nil {
+			log.Fatal(err)
 		}
 	case len(os.Args) == 3 && os.Args[1] == "convert":
 		if err := convert(os.Args[2]); err != nil {
 			log.Fatal(err)
 		}
 	default:
-		log.Fatal("unknown command; the commands are records and convert")
+		log.Fatal("unknown command; the commands are records, zone, flux and convert")
 	}
 }
 
-// Applies the plan for these addresses to a zone, with the policy that Roadstead's manual advises.
-func change(zone []*endpoint.Endpoint, addresses string) []*endpoint.Endpoint {
+func ofIngress(addresses string) []*endpoint.Endpoint {
+	return endpoint.EndpointsForHostname("shop.example", strings.Split(addresses, ","), 0, nil, "", "ingress/shop/tenant")
+}
+
+func printZone(lists []string) error {
+	var zone []*endpoint.Endpoint
+	for _, text := range lists {
+		var list struct {
+			Items []struct {
+				Spec struct{ Endpoints []*endpoint.Endpoint }
+			}
+		}
+		if err := json.Unmarshal([]byte(text), &list); err != nil {
+			return err
+		}
+		var desired []*endpoint.Endpoint
+		for _, item := range list.Items {
+			desired = append(desired, item.Spec.Endpoints...)
+		}
+		zone = change(zone, desired, "sync")
+	}
+	for _, record := range zone {
+		fmt.Println(record.DNSName, record.RecordTTL, record.RecordType, strings.Join(record.Targets, " "))
+	}
+	return nil
+}
+
+// Applies the plan for the desired records to a zone.
+func change(zone, desired []*endpoint.Endpoint, policy string) []*endpoint.Endpoint {
 	wanted := plan.Plan{
 		Current:        zone,
-		Desired:        endpoint.EndpointsForHostname("shop.example", strings.Split(addresses, ","), 0, nil, "", "ingress/shop/tenant"),
-		Policies:       []plan.Policy{plan.Policies["upsert-only"]},
+		Desired:        desired,
+		Policies:       []plan.Policy{plan.Policies[policy]},
 		ManagedRecords: []string{"A", "AAAA", "CNAME"},
 		OwnerID:        owner,
 	}

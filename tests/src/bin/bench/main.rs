@@ -27,6 +27,7 @@ mod move_live;
 mod gate;
 mod adopt;
 mod sleep;
+mod bridge;
 
 use std::process::ExitCode;
 
@@ -35,7 +36,7 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Every benchmark and what it measures.
-const BENCHES: [(&str, &str); 33] = [
+const BENCHES: [(&str, &str); 34] = [
     ("core-place", "placements per second of the scheduler alone, 1,000 clusters, one core"),
     ("durable-place", "durable placements per second, one per request, against etcd"),
     ("durable-stream", "durable placements per second, streamed, against etcd"),
@@ -63,6 +64,7 @@ const BENCHES: [(&str, &str); 33] = [
     ("backup", "time of the first and the second backup of 2 GiB while a database writes, against plain restic"),
     ("recover", "time until 200 tenants of a lost cluster run from their backups, against plain restic"),
     ("move-live", "failed requests and the longest wait while a web program with PostgreSQL moves, against a restart in place"),
+    ("bridge", "time until 10,000 objects of the kind Tenant are placed, against their creation; delay of a change, idle calls, memory"),
     ("adopt", "time to survey and to take over 1,000 running namespaces, against their creation by kubectl"),
     ("gate", "requests per second through a gate, against nginx, and the memory of 10,000 held requests"),
     ("wake", "time until a sleeping web program with PostgreSQL answers, against a start by hand"),
@@ -122,6 +124,7 @@ fn run(name: &str, arguments: &[String]) -> anyhow::Result<Option<report::Report
         "backup" => runtime.block_on(moving::backup::run(arguments)).map(Some),
         "recover" => runtime.block_on(moving::recover::run(arguments)).map(Some),
         "move-live" => runtime.block_on(move_live::run(arguments)).map(Some),
+        "bridge" => runtime.block_on(bridge::run(arguments)).map(Some),
         "adopt" => runtime.block_on(adopt::run(arguments)).map(Some),
         "gate" => runtime.block_on(gate::run(arguments)).map(Some),
         "wake" => runtime.block_on(sleep::wake::run(arguments)).map(Some),

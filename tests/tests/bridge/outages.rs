@@ -1,0 +1,96 @@
+//! Tests that no outage, restore or deletion in bulk deletes a tenant, or replaces it with an empty one.
+
+use std::process::Command;
+
+use roadstead_tests::bridged::{SHOPS, TEAM, object};
+use roadstead_tests::process::until_none_left;
+
+use super::*;
+
+const MANY: usize = 1000;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_outage_restore_or_deleted_namespace_deletes_a_tenant() -> Result<()> {
+    let mut world = start(true).await?;
+    world.start_bridge().await?;
+    world.apply(&[confirmed(object(TEAM, "first", "acme")), object(TEAM, "second", "acme")])?;
+    for name in ["first", "second"] {
+        world.until_reason(TEAM, name, "InProgress").await?;
+    }
+    objects_change_while_the_bridge_is_down(&mut world).await?;
+    the_api_server_forgets_an_object(&mut world).await?;
+    the_service_is_down(&mut world).await?;
+    the_service_forgets_a_tenant(&world).await?;
+    a_namespace_with_many_objects_is_deleted(&world).await?;
+
+    world.kubectl("delete customresourcedefinition tenants.roadstead.dev --timeout=300s")?;
+    until("the bridge has defined its kind again", || async { world.apply(&[object(TEAM, "first", "acme")]) }).await?;
+    world.until_reason(TEAM, "first", "Running").await?;
+    check_none_is_deleted(&world, MANY + 5).await
+}
+
+async fn objects_change_while_the_bridge_is_down(world: &mut Bridged) -> Result<()> {
+    world.bridge = None;
+    world.kubectl("-n team delete tenant second")?;
+    world.apply(&[object(TEAM, "third", "acme")])?;
+    let unseen = world.kubectl("-n team get tenant third -o jsonpath={.status.observedGeneration}")?;
+    ensure!(unseen == "-1", "an object that the bridge has not seen has the generation {unseen}");
+    world.start_bridge().await?;
+    world.until_reason(TEAM, "third", "InProgress").await?;
+    check_none_is_deleted(world, 3).await
+}
+
+async fn the_api_server_forgets_an_object(world: &mut Bridged) -> Result<()> {
+    let copy = world.group.folder().join("etcd-backup");
+    let save = |folder: &std::path::Path| {
+        ensure!(Command::new("cp").arg("-a").arg(folder).arg(&copy).status()?.success());
+        Ok(())
+    };
+    world.plane.restart_etcd(save).await?;
+    until("the kind is served", || async { world.apply(&[confirmed(object(TEAM, "later", "acme"))]) }).await?;
+    let uid = world.until_reason(TEAM, "later", "InProgress").await?["status"]["uid"].take();
+    world.plane.restart_etcd(|folder| Ok(std::fs::remove_dir_all(folder).and_then(|()| std::fs::rename(&copy, folder))?)).await?;
+    until("the kind is served", || async { world.apply(&[object(TEAM, "later", "acme")]) }).await?;
+    ensure!(world.until_reason(TEAM, "later", "InProgress").await?["status"]["uid"] == uid, "the object has another tenant");
+    check_none_is_deleted(world, 4).await
+}
+
+async fn the_service_is_down(world: &mut Bridged) -> Result<()> {
+    world.group.kill(1)?;
+    world.apply(&[object(TEAM, "patient", "acme")])?;
+    world.until_reason(TEAM, "patient", "ServiceUnavailable").await?;
+    world.group.start_replica(1)?;
+    world.until_reason(TEAM, "patient", "InProgress").await?;
+    check_none_is_deleted(world, 5).await
+}
+
+async fn the_service_forgets_a_tenant(world: &Bridged) -> Result<()> {
+    let backup = world.group.folder().join("service.backup").display().to_string();
+    world.roadstead(&format!("admin backup -o {backup}"))?;
+    let mut changed = object(TEAM, "third", "acme");
+    changed["spec"]["priority"] = json!(7);
+    let has_change = |tenant: &v1::Tenant| tenant.spec.as_ref().is_some_and(|spec| spec.priority == 7);
+    world.apply(&[changed, object(TEAM, "forgotten", "acme")])?;
+    world.until_reason(TEAM, "forgotten", "InProgress").await?;
+    until_tenant(world, "third", has_change).await?;
+    world.roadstead(&format!("admin restore {backup} --i-know"))?;
+    report_everything(world).await?;
+    world.until_reason(TEAM, "forgotten", "Missing").await?;
+    until_tenant(world, "third", has_change).await?;
+    check_none_is_deleted(world, 5).await
+}
+
+/// Every tenth object confirms its deletion.
+async fn a_namespace_with_many_objects_is_deleted(world: &Bridged) -> Result<()> {
+    let numbered = |number: usize| object(SHOPS, &format!("shop-{number}"), "acme");
+    world.create(SHOPS, (0..MANY).map(|number| if number % 10 == 0 { confirmed(numbered(number)) } else { numbered(number) })).await?;
+    let api = &world.objects(SHOPS).await?;
+    let left = |has_ended: fn(&Value) -> bool| async move {
+        let all = api.list(&Default::default()).await?;
+        Ok(all.into_iter().filter(|it| !has_ended(&it.data)).filter_map(|it| it.metadata.name).collect())
+    };
+    until_none_left("all objects have tenants", || left(|object| object["status"]["uid"].is_string())).await?;
+    world.kubectl("delete namespace shops --wait=false")?;
+    until_none_left("all objects are gone", || left(|_| false)).await?;
+    check_none_is_deleted(world, MANY + 5).await
+}
