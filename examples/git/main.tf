@@ -1,0 +1,30 @@
+# Creates a tenant with OpenTofu or Terraform, and waits until the customer can be served.
+terraform {
+  required_providers {
+    kubernetes = { source = "hashicorp/kubernetes" }
+  }
+}
+
+# The provider reads the kubeconfig that KUBE_CONFIG_PATH names.
+provider "kubernetes" {}
+
+resource "kubernetes_manifest" "anvils" {
+  manifest = {
+    apiVersion = "roadstead.dev/v1"
+    kind       = "Tenant"
+    metadata   = { name = "anvils", namespace = "shops" }
+    spec = {
+      owner     = "acme"
+      class     = "shop-small"
+      hostnames = ["anvils.example.com"]
+      values    = { theme = "dark" }
+    }
+  }
+
+  wait {
+    condition {
+      type   = "Ready"
+      status = "True"
+    }
+  }
+}
