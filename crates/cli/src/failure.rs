@@ -178,6 +178,7 @@ fn next_step(status: &Status) -> Option<&'static str> {
         (_, "FENCED") => {
             Some("wait until every cluster's agent has reported after the restore: `roadstead admin status` lists the missing clusters")
         }
+        (_, "LOGIN_ENDED") => Some("`roadstead login` logs in again"),
         (_, "REQUEST_ID_EXPIRED") => Some("run the command again: it uses a new request id"),
         (Code::PermissionDenied, _) => {
             Some("use a context whose certificate has the required role: `roadstead config get-contexts` lists the contexts")
@@ -247,11 +248,12 @@ impl From<&roadstead_client::Error> for Failure {
             Error::BadAddress(_) => Self::usage(format!("--server {error}")),
             Error::Endpoint { .. } | Error::NotListed { .. } => failure,
             Error::Unreadable { .. } => failure
-                .hint("`roadstead pki issue admin NAME` issues a certificate; `roadstead config get-contexts` shows which one is used"),
+                .hint("`roadstead pki issue admin NAME` issues a certificate; `roadstead config get-contexts` shows which one is used")
+                .hint("after a logout, `roadstead login` logs in again"),
             Error::NotYetValid { .. } => failure.hint("check the clocks of this machine and of the machine that issued the certificate"),
-            Error::Expired { .. } => {
-                failure.hint("renew it with `roadstead pki renew NAME --dir DIR`, or use another context: `roadstead config get-contexts`")
-            }
+            Error::Expired { .. } => failure
+                .hint("renew it with `roadstead pki renew NAME --dir DIR`, or use another context: `roadstead config get-contexts`")
+                .hint("if it is from a login, `roadstead login` logs in again"),
             Error::Call { what, status, attempts } => {
                 let refusal = Self::from_status(what, status);
                 Self { message: refusal.message + &attempts.lines(), ..refusal }

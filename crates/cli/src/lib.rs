@@ -2,8 +2,9 @@
 //!
 //! In reading order:
 //! - [`failure`] (exit codes and hints), [`output`] (messages and tables), [`whole_file`] (writes files), `signals`;
-//! - [`config`] (contexts), [`connection`] (flags that select a service), [`input`] (reads documents), [`lookup`] (reads the objects that
-//!   documents name), [`apply`] (sends documents), [`pki`] (certificates);
+//! - [`config`] (contexts), [`connection`] (flags that select a service), `identity` (the caller), `https` (requests to other
+//!   systems), [`input`] (reads documents), [`lookup`] (reads the objects that documents name), [`apply`] (sends documents),
+//!   [`pki`] (certificates);
 //! - [`trial`] (a complete service with a fleet on this machine), [`demo`] (which checks its own results), [`ui`] (the fleet in a browser);
 //! - [`verbs`] (the commands).
 
@@ -13,6 +14,8 @@ pub mod whole_file;
 mod signals;
 pub mod config;
 pub mod connection;
+mod identity;
+mod https;
 pub mod input;
 pub mod lookup;
 pub mod apply;

@@ -10,7 +10,7 @@ use prost_reflect::{DynamicMessage, MessageDescriptor, ReflectMessage, Value};
 use roadstead_client::{Services, request_id};
 use roadstead_wire::errors::{ApiError, RETRY_SOON};
 use roadstead_wire::identity::CALLER_ADDRESS;
-use roadstead_wire::json::DynamicCodec;
+use roadstead_wire::json::{DynamicCodec, from_json, to_json};
 use roadstead_wire::token::new_secret;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::metadata::AsciiMetadataValue;
@@ -27,6 +27,32 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 /// A body up to this size is parsed in about a millisecond.
 const LARGE_BODY_BYTES: usize = 32 << 10;
 
+/// How a call's messages are written.
+#[derive(Clone, Copy)]
+pub(crate) enum Json {
+    /// As in [`mapping`], for programs.
+    Portal,
+    /// The JSON mapping of Protocol Buffers, for the page.
+    Standard,
+}
+
+impl Json {
+    fn read(self, kind: &MessageDescriptor, body: &[u8]) -> Result<DynamicMessage, ApiError> {
+        let malformed = |error| ApiError::new(Code::InvalidArgument, "MALFORMED_MESSAGE", format!("the request is not valid: {error}"));
+        match self {
+            Self::Portal => mapping::read(kind, body),
+            Self::Standard => from_json(kind.clone(), body).map_err(malformed),
+        }
+    }
+
+    fn write(self, answer: &DynamicMessage) -> Result<Vec<u8>, ApiError> {
+        match self {
+            Self::Portal => mapping::write(answer),
+            Self::Standard => to_json(answer).map_err(|error| ApiError::internal(format!("the answer cannot be written as JSON: {error}"))),
+        }
+    }
+}
+
 /// A call of a valid token.
 pub(crate) struct Call<'a> {
     pub(crate) replicas: &'a Replicas,
@@ -36,13 +62,14 @@ pub(crate) struct Call<'a> {
     pub(crate) permit: OwnedSemaphorePermit,
     /// The caller's address, for the audit log.
     pub(crate) address: &'a AsciiMetadataValue,
+    pub(crate) json: Json,
 }
 
 impl Call<'_> {
     /// Returns the answer, or the stream of answers. The call ends when the token is no longer valid.
     pub(crate) async fn answer(self, body: Vec<u8>) -> Result<Body, Problem> {
         let kind = self.method.descriptor.input();
-        let mut request = read(kind.clone(), body).await?;
+        let mut request = read(self.json, kind.clone(), body).await?;
         let own_id = complete(&mut request);
         let session = Arc::clone(&self.session);
         let answer = tokio::select! {
@@ -92,18 +119,18 @@ impl Call<'_> {
         };
         let (answer, _) = self.replicas.call(&self.session.links, unary).await?;
         check_secret(message, answer.get_ref())?;
-        Ok(mapping::write(answer.get_ref())?.into())
+        Ok(self.json.write(answer.get_ref())?.into())
     }
 }
 
 /// Parses a body. Large ones take turns on another thread, so that they delay neither other calls nor the reading of the tokens.
-async fn read(kind: MessageDescriptor, body: Vec<u8>) -> Result<DynamicMessage, Problem> {
+async fn read(json: Json, kind: MessageDescriptor, body: Vec<u8>) -> Result<DynamicMessage, Problem> {
     static TURN: Semaphore = Semaphore::const_new(1);
     if body.len() <= LARGE_BODY_BYTES {
-        return Ok(mapping::read(&kind, &body)?);
+        return Ok(json.read(&kind, &body)?);
     }
     let turn = TURN.acquire().await;
-    let parsed = tokio::task::spawn_blocking(move || (mapping::read(&kind, &body), turn).0).await;
+    let parsed = tokio::task::spawn_blocking(move || (json.read(&kind, &body), turn).0).await;
     Ok(parsed.map_err(|error| ApiError::internal(error.to_string()))??)
 }
 

@@ -3,6 +3,9 @@
 use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use hyper::{Request, Response};
 use roadstead_wire::identity::{IdentityError, Role};
 use tokio::net::TcpListener;
 
@@ -28,6 +31,23 @@ pub struct Config {
     /// Whether the service lets a role call an RPC such as `roadstead.v1.FleetService/GetCluster`. This selects and describes the portal's
     /// methods. The replicas check each call themselves.
     pub allows: fn(Role, &str) -> bool,
+    /// Without logins, the portal accepts only tokens.
+    pub logins: Option<LoginConfig>,
+}
+
+/// Sends a request over HTTPS, and returns an answer of limited size or the cause of the failure. It trusts the given authorities (DER), or
+/// those of the system if there are none.
+pub type Fetch = fn(Request<Vec<u8>>, Vec<Vec<u8>>) -> BoxFuture<'static, Result<Response<Bytes>, String>>;
+
+/// What a portal needs for logins.
+#[derive(Debug)]
+pub struct LoginConfig {
+    /// The file with issuers and rules. Changes are used without a restart.
+    pub file: PathBuf,
+    /// Reaches the providers.
+    pub fetch: Fetch,
+    /// The media type and the content of the page's file at a path.
+    pub page: fn(&str) -> Option<(&'static str, &'static str)>,
 }
 
 /// How callers reach the portal.

@@ -25,7 +25,7 @@ pub(crate) struct Problem {
     pub(crate) retry_after_s: Option<u64>,
     code: &'static str,
     reason: Box<str>,
-    message: String,
+    pub(crate) message: String,
     /// Paths and descriptions.
     fields: Box<[(String, String)]>,
     pub(crate) metadata: BTreeMap<String, String>,

@@ -1,46 +1,50 @@
-//! Answers one HTTP request: finds its method and its token, and reads its body.
+//! Answers one HTTP request: finds its method and its caller.
 //!
-//! No answer depends on cookies, so another site cannot make a browser call the portal. Therefore any `Content-Type` is accepted.
+//! Calls below `/v1/` ignore cookies, so another site cannot make a browser call them. Therefore any `Content-Type` is accepted. The page
+//! has a cookie, and calls the paths that it also calls at `roadstead ui`.
 
-use std::net::{IpAddr, SocketAddr};
-use std::sync::OnceLock;
-use std::time::Duration;
+use std::net::SocketAddr;
+use std::sync::{Arc, OnceLock};
 
 use axum::body::Body;
 use bytes::Bytes;
-use http_body_util::BodyExt;
 use hyper::body::Incoming;
-use hyper::header::{ALLOW, AUTHORIZATION, CACHE_CONTROL, CONNECTION, CONTENT_TYPE, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
+use hyper::header::{HeaderName, HeaderValue};
 use hyper::http::request::Parts;
-use hyper::{HeaderMap, Method, Request, Response, StatusCode};
+use hyper::{Method, Request, Response, StatusCode};
 use roadstead_wire::check::excerpt;
 use roadstead_wire::errors::ApiError;
-use tokio::time::{Instant, timeout_at};
+use roadstead_wire::identity::LOGIN_PREFIX;
+use serde_json::json;
 use tonic::Code;
+use tonic::metadata::AsciiMetadataValue;
 
-use crate::calls::Call;
-use crate::errors::{Problem, TOO_LARGE, TOO_SLOW, WRONG_METHOD};
+use crate::calls::{Call, Json};
+use crate::cookies::session_secret;
+use crate::errors::{Problem, TOO_LARGE, WRONG_METHOD};
+use crate::exchange::{JSON, PAGE_HEADERS, TEXT, Upload, bearer, last_hop, refuse, respond};
+use crate::login::grants::Grants;
+use crate::login::issuers::{Logins, no_logins};
+use crate::login::paths::{LOGIN_PATH, LoginRequest, Step};
 use crate::methods::Methods;
 use crate::metrics::{Metrics, StatusLabel};
 use crate::openapi;
 use crate::replicas::Replicas;
+use crate::session::Session;
 use crate::tokens::Tokens;
 
-/// The largest body of a request in bytes: enough for the largest class.
-pub const MAX_BODY_BYTES: usize = 2 << 20;
-/// The time in which a body must arrive, from the end of the headers.
-const BODY_TIMEOUT: Duration = Duration::from_secs(30);
-/// The most bytes of a refused request that are read and dropped. Many clients see an answer only after they have sent their whole body.
-const MAX_DISCARDED_BYTES: usize = 16 << 20;
-
-const JSON: &str = "application/json";
-const TEXT: &str = "text/plain; charset=utf-8";
+/// The largest body of a step of a login in bytes. Callers without any right can send it.
+const MAX_LOGIN_BYTES: usize = 32 << 10;
+/// The header in which the page gets the address at which a browser logs in.
+const LOGIN_HEADER: &str = "roadstead-login";
+const IDENTITY_PATH: &str = "/identity";
 
 /// What all requests share.
 pub(crate) struct Site {
     pub(crate) replicas: Replicas,
     pub(crate) tokens: Tokens,
     pub(crate) metrics: Metrics,
+    pub(crate) logins: Option<Logins>,
     methods: Methods,
     is_behind_entry: bool,
     /// The OpenAPI description, which is written at its first request.
@@ -48,8 +52,8 @@ pub(crate) struct Site {
 }
 
 impl Site {
-    pub(crate) fn new(replicas: Replicas, tokens: Tokens, methods: Methods, is_behind_entry: bool) -> Self {
-        Self { replicas, tokens, metrics: Metrics::default(), methods, is_behind_entry, description: OnceLock::new() }
+    pub(crate) fn new(replicas: Replicas, tokens: Tokens, logins: Option<Logins>, methods: Methods, is_behind_entry: bool) -> Self {
+        Self { replicas, tokens, metrics: Metrics::default(), logins, methods, is_behind_entry, description: OnceLock::new() }
     }
 
     /// Answers a request at the listener for callers.
@@ -66,13 +70,45 @@ impl Site {
             "/readyz" if is_read => return respond(StatusCode::SERVICE_UNAVAILABLE, TEXT, "the placement service does not answer\n"),
             _ => {}
         }
-        let mut upload = Upload { body, deadline: Instant::now() + BODY_TIMEOUT };
-        let response = match self.call(&head, &mut upload, peer).await {
-            Ok(response) => response,
-            Err(problem) => refuse(&problem, upload.discard().await),
+        let (path, step) = (head.uri.path(), Step::of(&head));
+        let origin = if path.starts_with("/v1/") { None } else { self.page_origin() };
+        let file = self.logins.as_ref().filter(|_| is_read && origin.is_some()).and_then(|logins| (logins.config.page)(path));
+        let mut response = if let Some((media_type, content)) = file {
+            respond(StatusCode::OK, media_type, content)
+        } else {
+            let (mut upload, address) = (Upload::new(body), self.address(&head, peer));
+            let is_of_page = head.method == Method::POST && (path == IDENTITY_PATH || path.starts_with("/api/"));
+            // Boxed, so that calls that wait need no room for the other kinds.
+            let answer = match (step, &origin) {
+                (Some(step), _) => Box::pin(self.log_in(step, &head, &mut upload, &address)).await,
+                (None, Some(origin)) if is_of_page => Box::pin(self.call_of_page(origin, &head, &mut upload, &address)).await,
+                (None, _) => self.call(&head, &mut upload, &address).await,
+            };
+            let response = match answer {
+                Ok(response) => response,
+                Err(problem) => refuse(&problem, upload.discard().await),
+            };
+            self.metrics.calls.get_or_create(&StatusLabel { status: response.status().as_u16() }).inc();
+            response
         };
-        self.metrics.calls.get_or_create(&StatusLabel { status: response.status().as_u16() }).inc();
+        if let Some(origin) = origin {
+            let headers = response.headers_mut();
+            headers.extend(PAGE_HEADERS.map(|(name, value)| (HeaderName::from_static(name), HeaderValue::from_static(value))));
+            headers.extend(HeaderValue::try_from(origin + LOGIN_PATH).ok().map(|value| (HeaderName::from_static(LOGIN_HEADER), value)));
+        }
         response
+    }
+
+    /// The address of the page; `None` if people cannot log in.
+    fn page_origin(&self) -> Option<String> {
+        self.logins.as_ref()?.issuers().people.as_ref().map(|people| people.registration.origin.clone())
+    }
+
+    /// The caller's address, for the audit log.
+    fn address(&self, head: &Parts, peer: SocketAddr) -> AsciiMetadataValue {
+        let forwarded = self.is_behind_entry.then(|| last_hop(&head.headers)).flatten();
+        let address = forwarded.unwrap_or_else(|| SocketAddr::new(peer.ip().to_canonical(), peer.port()).to_string());
+        address.parse().expect("an address is ASCII")
     }
 
     /// Answers a request at the listener for metrics.
@@ -84,7 +120,7 @@ impl Site {
         respond(StatusCode::OK, "application/openmetrics-text; version=1.0.0; charset=utf-8", text)
     }
 
-    async fn call(&self, head: &Parts, upload: &mut Upload, peer: SocketAddr) -> Result<Response<Body>, Problem> {
+    async fn call(&self, head: &Parts, upload: &mut Upload, address: &AsciiMetadataValue) -> Result<Response<Body>, Problem> {
         let path = head.uri.path();
         let Some(method) = path.strip_prefix("/v1/").and_then(|name| self.methods.get(name)) else {
             let message = format!("the portal has no method at {:?}; /openapi.json lists all, such as /v1/PlaceTenant", excerpt(path));
@@ -102,17 +138,14 @@ impl Site {
         let missing =
             || ApiError::new(Code::Unauthenticated, "NO_TOKEN", "send the header `Authorization: Bearer SECRET` with a token's secret");
         let secret = bearer(&head.headers).ok_or_else(missing)?;
-        let session = self.tokens.find(secret, false).await.map_err(ApiError::from)?;
+        let session = self.session(secret).await?;
         let mut permit = session.admit()?;
         let body = upload.read(|bytes| session.admit_body(&mut permit, bytes)).await?;
         // The service knows a token by its name. A secret that was just replaced under that name could create tokens for its successor.
-        if method.descriptor.parent_service().name() == "TokenService" {
+        if method.descriptor.parent_service().name() == "TokenService" && !session.is_login() {
             self.tokens.find(secret, true).await.map_err(ApiError::from)?;
         }
-        let forwarded = self.is_behind_entry.then(|| last_hop(&head.headers)).flatten();
-        let address = forwarded.unwrap_or_else(|| SocketAddr::new(peer.ip().to_canonical(), peer.port()).to_string());
-        let address = address.parse().expect("an address is ASCII");
-        let answer = Call { replicas: &self.replicas, method, session, permit, address: &address }.answer(body).await?;
+        let answer = Call { replicas: &self.replicas, method, session, permit, address, json: Json::Portal }.answer(body).await?;
         if !method.descriptor.is_server_streaming() {
             return Ok(respond(StatusCode::OK, JSON, answer));
         }
@@ -121,91 +154,47 @@ impl Site {
         response.headers_mut().insert("x-accel-buffering", HeaderValue::from_static("no"));
         Ok(response)
     }
-}
 
-/// The body of a request.
-struct Upload {
-    body: Incoming,
-    deadline: Instant,
-}
-
-impl Upload {
-    /// `admit` gets the size that the body is about to reach.
-    async fn read(&mut self, mut admit: impl FnMut(usize) -> Result<(), ApiError>) -> Result<Vec<u8>, ApiError> {
-        let mut all = Vec::new();
-        while let Some(part) = self.next().await? {
-            if all.len() + part.len() > MAX_BODY_BYTES {
-                return Err(ApiError::new(Code::InvalidArgument, TOO_LARGE, format!("a body may have at most {MAX_BODY_BYTES} bytes")));
-            }
-            admit(all.len() + part.len())?;
-            all.extend_from_slice(&part);
+    /// The session of a bearer token: a token's secret, or a program's JWT. A secret has no dot.
+    async fn session(&self, secret: &str) -> Result<Arc<Session>, ApiError> {
+        match &self.logins {
+            Some(logins) if secret.contains('.') => Box::pin(logins.issuers().session(secret, self.tokens.rate)).await,
+            Some(_) | None => Ok(self.tokens.find(secret, false).await?),
         }
-        Ok(all)
     }
 
-    /// Drops the rest of the body. Returns whether the connection can take another request.
-    async fn discard(&mut self) -> bool {
-        let mut bytes = 0;
-        while bytes <= MAX_DISCARDED_BYTES {
-            match self.next().await {
-                Ok(Some(part)) => bytes += part.len(),
-                Ok(None) => return true,
-                Err(_) => break,
-            }
+    async fn log_in(&self, step: Step, head: &Parts, upload: &mut Upload, address: &AsciiMetadataValue) -> Result<Response<Body>, Problem> {
+        let logins = self.logins.as_ref().ok_or_else(|| no_logins("this portal has no logins: start it with --logins FILE"))?;
+        let too_large = || ApiError::new(Code::InvalidArgument, TOO_LARGE, format!("a login may send at most {MAX_LOGIN_BYTES} bytes"));
+        let body = upload.read(|bytes| if bytes > MAX_LOGIN_BYTES { Err(too_large()) } else { Ok(()) }).await?;
+        // Logins that wait for a provider must not prevent a logout.
+        let _permit = (step != Step::Logout).then(|| logins.admit()).transpose()?;
+        let (issuers, grants) = (logins.issuers(), Grants { replicas: &self.replicas, tokens: &self.tokens, address });
+        LoginRequest { issuers: &issuers, grants, head, body: &body }.answer(step).await
+    }
+
+    /// Answers `/identity` and `/api/SERVICE/METHOD`.
+    async fn call_of_page(
+        &self,
+        origin: &str,
+        head: &Parts,
+        upload: &mut Upload,
+        address: &AsciiMetadataValue,
+    ) -> Result<Response<Body>, Problem> {
+        let session = self.tokens.find(session_secret(&head.headers, origin)?, false).await.map_err(ApiError::from)?;
+        let (path, mut permit) = (head.uri.path(), session.admit()?);
+        let body = upload.read(|bytes| session.admit_body(&mut permit, bytes)).await?;
+        if path == IDENTITY_PATH {
+            let caller = &session.links.caller;
+            let name = caller.name.strip_prefix(LOGIN_PREFIX).unwrap_or(&caller.name);
+            return Ok(respond(StatusCode::OK, JSON, json!({"role": caller.role, "name": name, "servers": []}).to_string()));
         }
-        false
-    }
-
-    async fn next(&mut self) -> Result<Option<Bytes>, ApiError> {
-        let late =
-            |_| ApiError::new(Code::DeadlineExceeded, TOO_SLOW, format!("the body has not arrived within {} s", BODY_TIMEOUT.as_secs()));
-        let frame = timeout_at(self.deadline, self.body.frame()).await.map_err(late)?.transpose();
-        let frame =
-            frame.map_err(|error| ApiError::new(Code::InvalidArgument, "MALFORMED_MESSAGE", format!("the body is broken: {error}")))?;
-        Ok(frame.map(|frame| frame.into_data().unwrap_or_default()))
-    }
-}
-
-fn bearer(headers: &HeaderMap) -> Option<&str> {
-    let (scheme, secret) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
-    scheme.eq_ignore_ascii_case("bearer").then(|| secret.trim())
-}
-
-/// The address that the entry has added to `X-Forwarded-For`. The caller has written all earlier addresses.
-fn last_hop(headers: &HeaderMap) -> Option<String> {
-    let list = headers.get_all("x-forwarded-for").iter().next_back()?.as_bytes();
-    let hop = std::str::from_utf8(list.rsplit(|byte| *byte == b',').next()?).ok()?.trim();
-    (hop.parse::<IpAddr>().is_ok() || hop.parse::<SocketAddr>().is_ok()).then(|| hop.to_owned())
-}
-
-fn respond(status: StatusCode, media_type: &'static str, body: impl Into<Body>) -> Response<Body> {
-    let mut response = Response::new(body.into());
-    *response.status_mut() = status;
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(media_type));
-    response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
-    response
-}
-
-fn refuse(problem: &Problem, keeps_connection: bool) -> Response<Body> {
-    let mut response = respond(problem.status, JSON, problem.line());
-    let headers = response.headers_mut();
-    headers.extend(problem.retry_after_s.map(|seconds| (RETRY_AFTER, HeaderValue::from(seconds))));
-    headers.extend((problem.status == StatusCode::UNAUTHORIZED).then(|| (WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"))));
-    headers.extend((problem.status == StatusCode::METHOD_NOT_ALLOWED).then(|| (ALLOW, HeaderValue::from_static("POST"))));
-    headers.extend((!keeps_connection).then(|| (CONNECTION, HeaderValue::from_static("close"))));
-    response
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_the_last_forwarded_address_counts() {
-        let hop =
-            |lines: &[&str]| last_hop(&lines.iter().map(|line| ("x-forwarded-for".parse().unwrap(), line.parse().unwrap())).collect());
-        assert_eq!(hop(&["192.0.2.1", "192.0.2.2, 2001:db8::3"]).as_deref(), Some("2001:db8::3"));
-        assert_eq!(hop(&["語, 192.0.2.1:4711"]).as_deref(), Some("192.0.2.1:4711"));
-        assert_eq!([hop(&["192.0.2.1, unknown"]), hop(&[])], [None, None]);
+        let (service, name) = path.trim_start_matches("/api/").split_once('/').unwrap_or_default();
+        let method = self.methods.get(name).filter(|method| method.descriptor.parent_service().name() == service);
+        let Some(method) = method.filter(|method| service != "TokenService" && !method.descriptor.is_server_streaming()) else {
+            return Err(ApiError::new(Code::NotFound, "UNKNOWN_RPC", format!("the page has no method at {:?}", excerpt(path))).into());
+        };
+        let answer = Call { replicas: &self.replicas, method, session, permit, address, json: Json::Standard }.answer(body).await?;
+        Ok(respond(StatusCode::OK, JSON, answer))
     }
 }

@@ -1,11 +1,11 @@
-//! Serves the API as HTTP and JSON, for callers with a token.
+//! Serves the API as HTTP and JSON for callers with a token or a login, and the page for people who have logged in.
 //!
-//! The portal stores nothing and authorises nothing. It maps a token to a name, a role and owners, signs a certificate for them, and calls
-//! the placement service with that certificate. Methods, JSON and the OpenAPI description follow from the API's descriptors.
+//! The portal stores nothing and authorises nothing. It maps a token or a login to a name, a role and owners, signs a certificate for them,
+//! and calls the placement service with that certificate. Methods, JSON and the OpenAPI description follow from the API's descriptors.
 //!
 //! In reading order: `config`, `methods` (which methods are served), `mapping` (JSON), `errors`, `openapi`, `replicas` (connections and
-//! retries), `session` (one token), `tokens` (all valid tokens), `calls` (one call), `metrics`, `http` (paths, headers and bodies), `tls`,
-//! `server` (connections of callers, start and stop).
+//! retries), `session` (one token), `tokens` (all valid tokens), `calls` (one call), `metrics`, `exchange` (headers and bodies), `cookies`,
+//! `login` (OpenID Connect), `http` (paths), `tls`, `server` (connections of callers, start and stop).
 
 mod config;
 mod methods;
@@ -17,10 +17,16 @@ mod session;
 mod tokens;
 mod calls;
 mod metrics;
+mod exchange;
+mod cookies;
+mod login;
 mod http;
 mod tls;
 mod server;
 
-pub use config::{Config, DEFAULT_RATE, Error, KeyFiles, Transport};
-pub use http::MAX_BODY_BYTES;
+pub use config::{Config, DEFAULT_RATE, Error, Fetch, KeyFiles, LoginConfig, Transport};
+pub use exchange::{MAX_BODY_BYTES, PAGE_HEADERS};
+pub use login::messages as login_messages;
+pub use login::people::refusal_of_provider;
+pub use login::settings::origin;
 pub use server::Portal;

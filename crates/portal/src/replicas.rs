@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use rcgen::KeyPair;
+use rcgen::{KeyPair, PublicKeyData};
 use roadstead_client::endpoints::{CONNECTION_WINDOW_BYTES, endpoints_by};
 use roadstead_client::{Services, is_outcome_unknown, retry_pause};
 use roadstead_wire::errors::{ApiError, RETRY_SOON};
@@ -120,6 +120,20 @@ impl Replicas {
         Ok(signer)
     }
 
+    /// A certificate for a caller and its key, followed by the issuer's certificate (PEM).
+    pub(crate) fn sign(&self, caller: &Caller, key: &impl PublicKeyData, life: Duration) -> Result<String, Error> {
+        Ok(self.signer()?.sign(caller, key, life).map_err(|error| self.located(error))?.chain)
+    }
+
+    /// The authorities of the replicas' certificates (PEM).
+    pub(crate) fn authorities(&self) -> Result<String, Error> {
+        read(&self.authorities)
+    }
+
+    pub(crate) fn servers(&self) -> &[String] {
+        &self.servers
+    }
+
     fn located(&self, error: Unusable) -> Error {
         match error {
             Unusable::Certificate(what) => Error::file(&self.issuer.certificate, what),
@@ -129,8 +143,8 @@ impl Replicas {
 
     fn link(&self, caller: &Caller) -> Result<Link, Error> {
         let key = KeyPair::generate().map_err(|error| Error::file(&self.issuer.key, error))?;
-        let issued = self.signer()?.sign(caller, &key, CERTIFICATE_LIFE).map_err(|error| self.located(error))?;
-        let endpoints = endpoints_by(&self.servers, &read(&self.authorities)?, Some((&issued.chain, &key.serialize_pem())))?;
+        let chain = self.sign(caller, &key, CERTIFICATE_LIFE)?;
+        let endpoints = endpoints_by(&self.servers, &self.authorities()?, Some((&chain, &key.serialize_pem())))?;
         let connect = |endpoint: Endpoint| endpoint.initial_stream_window_size(STREAM_WINDOW_BYTES).connect_lazy().into();
         Ok(Link { services: endpoints.into_iter().map(connect).collect(), created: Instant::now() })
     }

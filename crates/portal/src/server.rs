@@ -8,6 +8,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::OptionFuture;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -22,6 +23,7 @@ use tracing::warn;
 
 use crate::config::{Config, Error, Transport};
 use crate::http::Site;
+use crate::login::issuers::Logins;
 use crate::methods::served;
 use crate::replicas::Replicas;
 use crate::session::End;
@@ -62,10 +64,11 @@ impl Portal {
     /// # Errors
     /// A file or the address of a replica cannot be used.
     pub fn start(config: Config) -> Result<Self, Error> {
-        let Config { listener, metrics, transport, servers, authorities, issuer, rate, allows } = config;
+        let Config { listener, metrics, transport, servers, authorities, issuer, rate, allows, logins } = config;
+        let logins = logins.map(Logins::load).transpose()?;
         let replicas = Replicas::new(servers, authorities, issuer)?;
         let tokens = Tokens::new(&replicas, rate)?;
-        let site = Arc::new(Site::new(replicas, tokens, served(allows), transport == Transport::BehindEntry));
+        let site = Arc::new(Site::new(replicas, tokens, logins, served(allows), transport == Transport::BehindEntry));
         let tls = match transport {
             Transport::Tls(files) => Some(Tls::load(files)?),
             Transport::BehindEntry | Transport::Loopback => None,
@@ -102,11 +105,14 @@ async fn run(listener: TcpListener, metrics: Option<TcpListener>, tls: Option<Tl
         finish(&mut connections).await;
         connections
     };
+    let following =
+        async { tokio::join!(site.tokens.follow(&site.replicas), OptionFuture::from(site.logins.as_ref().map(Logins::follow))) };
     let mut connections = tokio::select! {
         connections = serving => connections,
-        () = site.tokens.follow(&site.replicas) => return,
+        _ = following => return,
     };
     site.tokens.end_all(End::Stopping);
+    site.logins.iter().for_each(|logins| logins.issuers().end_all(End::Stopping));
     finish(&mut connections).await;
     connections.shutdown().await;
 }

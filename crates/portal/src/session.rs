@@ -1,4 +1,4 @@
-//! What the portal keeps for one valid token: its connections, its limits, and the signal that ends its calls.
+//! What the portal keeps for one valid token or JWT: its connections, its limits, and the signal that ends its calls.
 
 use std::num::NonZeroU32;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -7,7 +7,7 @@ use std::time::{Duration, Instant, SystemTime};
 use roadstead_api::v1;
 use roadstead_core::model::Owner;
 use roadstead_wire::errors::{ApiError, RETRY_SOON};
-use roadstead_wire::identity::{Caller, TOKEN_PREFIX};
+use roadstead_wire::identity::{Caller, LOGIN_PREFIX, TOKEN_PREFIX, login_of_creator};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
@@ -29,6 +29,8 @@ pub(crate) enum End {
     Invalid,
     /// The portal does not know which tokens are valid.
     OutOfTouch,
+    /// The portal must check the JWT again, because its settings have changed or it needs the room.
+    Forgotten,
     Stopping,
 }
 
@@ -46,6 +48,7 @@ impl From<End> for ApiError {
                 "the portal cannot check tokens, because the placement service does not answer",
             )
             .retry_after(RETRY_SOON),
+            End::Forgotten => Self::unavailable("the portal must check the JWT again; retry with the same request id"),
             End::Stopping => Self::unavailable("this portal is stopping; retry with the same request id"),
         }
     }
@@ -53,9 +56,10 @@ impl From<End> for ApiError {
 
 /// A valid token.
 pub(crate) struct Session {
+    /// Empty for a JWT.
     pub(crate) token: v1::Token,
     pub(crate) links: Links,
-    expires: SystemTime,
+    pub(crate) expires: SystemTime,
     rate: Mutex<Rate>,
     calls: Arc<Semaphore>,
     end: OnceLock<End>,
@@ -68,15 +72,26 @@ impl Session {
     pub(crate) fn new(token: v1::Token, rate: NonZeroU32) -> Option<Self> {
         let role = TOKEN_ROLES.into_iter().find(|role| role.as_str() == token.role)?;
         let owners = token.owners.iter().map(|owner| Owner::new(owner).ok()).collect::<Option<Vec<_>>>()?;
-        Some(Self {
-            links: Links::new(Caller::new(role, &format!("{TOKEN_PREFIX}{}", token.name), owners).ok()?),
-            expires: token.expire_time?.try_into().ok()?,
-            token,
+        let name = login_of_creator(&token.creator).map_or_else(|| format!("{TOKEN_PREFIX}{}", token.name), str::to_owned);
+        let (caller, expires) = (Caller::new(role, &name, owners).ok()?, token.expire_time?.try_into().ok()?);
+        Some(Self { token, ..Self::without_token(caller, expires, rate) })
+    }
+
+    pub(crate) fn without_token(caller: Caller, expires: SystemTime, rate: NonZeroU32) -> Self {
+        Self {
+            token: v1::Token::default(),
+            links: Links::new(caller),
+            expires,
             rate: Mutex::new(Rate { per_second: rate, paid_until: Instant::now() }),
             calls: Arc::new(Semaphore::new(MAX_CALLS)),
             end: OnceLock::new(),
             ended: CancellationToken::new(),
-        })
+        }
+    }
+
+    /// Whether a provider of logins has vouched for the caller.
+    pub(crate) fn is_login(&self) -> bool {
+        self.links.caller.name.starts_with(LOGIN_PREFIX)
     }
 
     pub(crate) fn has_expired(&self) -> bool {

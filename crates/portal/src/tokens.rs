@@ -31,7 +31,8 @@ const MAX_AGE: Duration = Duration::from_secs(5);
 
 /// The valid tokens.
 pub(crate) struct Tokens {
-    rate: NonZeroU32,
+    /// Calls per second of each session.
+    pub(crate) rate: NonZeroU32,
     /// The connections for the portal's own calls.
     own: Links,
     /// The tokens by the digests of their secrets.
@@ -68,6 +69,11 @@ impl Tokens {
         self.wanted.notify_one();
         let has_newer_list = timeout(MAX_AGE, lists.wait_for(|asked| asked.is_some_and(|asked| asked >= arrived))).await.is_ok();
         if has_newer_list { known().ok_or(End::Invalid) } else { Err(End::OutOfTouch) }
+    }
+
+    /// The sessions of all logins.
+    pub(crate) fn logins(&self) -> Vec<Arc<Session>> {
+        self.lock().values().filter(|session| session.is_login() && !session.has_expired()).cloned().collect()
     }
 
     /// Reads the list again and again, until the future is dropped.

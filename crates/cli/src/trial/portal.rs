@@ -39,8 +39,8 @@ impl LocalPortal {
         let listener = listen_again(&trial.folder.join(PORT_FILE)).await?;
         let (address, issuer) = (listener.local_addr()?, KeyFiles { certificate, key });
         let servers = trial.plans.iter().map(|plan| plan.info.client_address.clone()).collect();
-        let config =
-            Config { listener, metrics: None, transport: Transport::Loopback, servers, authorities: ca_bundle, issuer, rate, allows };
+        let (transport, authorities) = (Transport::Loopback, ca_bundle);
+        let config = Config { listener, metrics: None, transport, servers, authorities, issuer, rate, allows, logins: None };
         Ok(Self { address, portal: start(config)? })
     }
 

@@ -43,7 +43,7 @@ const MEDIA_TYPES: [(&str, &str); 4] = [
 ];
 
 /// The media type and the content of the file at the path of a URL.
-pub(super) fn find(path: &str) -> Option<(&'static str, &'static str)> {
+pub(crate) fn find(path: &str) -> Option<(&'static str, &'static str)> {
     let name = if path == "/" { "index.html" } else { path.strip_prefix('/')? };
     let (_, content) = FILES.iter().find(|(file, _)| *file == name)?;
     let (_, media_type) = MEDIA_TYPES.iter().find(|(ending, _)| name.ends_with(ending))?;

@@ -19,31 +19,18 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri, he
 use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
+use roadstead_portal::PAGE_HEADERS;
 use serde_json::json;
 
 use super::access::{Keys, LINK_LIFE, is_loopback_host, is_own_origin};
 use super::assets;
 use super::gateway::Gateway;
-use super::identity::Identity;
 use crate::failure::{Exit, Failure};
+use crate::identity::Identity;
 use crate::output::print_line;
 
 /// Size limit of requests. The page sends only names and options.
 const MAX_REQUEST_BYTES: usize = 64 << 10;
-
-/// Headers of every answer. The page may load only its own files, cannot turn text into markup or code, and cannot be embedded.
-const HEADERS: [(&str, &str); 6] = [
-    (
-        "content-security-policy",
-        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; \
-         frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'",
-    ),
-    ("cross-origin-opener-policy", "same-origin"),
-    ("cross-origin-resource-policy", "same-origin"),
-    ("referrer-policy", "same-origin"),
-    ("x-content-type-options", "nosniff"),
-    ("cache-control", "no-store"),
-];
 
 /// What all requests share.
 pub(super) struct Site {
@@ -86,13 +73,13 @@ impl Site {
     }
 }
 
-/// Refuses requests of other pages, and adds [`HEADERS`] to every answer.
+/// Refuses requests of other pages, and adds [`PAGE_HEADERS`] to every answer.
 async fn confine(request: Request, next: Next) -> Response {
     let mut response = match check_sender(request.method(), request.headers()) {
         Ok(()) => next.run(request).await,
         Err(why) => problem(StatusCode::FORBIDDEN, why, &[]),
     };
-    response.headers_mut().extend(HEADERS.map(|(name, value)| (HeaderName::from_static(name), HeaderValue::from_static(value))));
+    response.headers_mut().extend(PAGE_HEADERS.map(|(name, value)| (HeaderName::from_static(name), HeaderValue::from_static(value))));
     response
 }
 

@@ -1,13 +1,12 @@
 //! `ui`: serves a page that shows and operates the fleet, on loopback only. The page calls the public API through this process, which holds the
 //! caller's certificate. The placement service decides what the certificate may do.
 //!
-//! In reading order: this module (the command), `identity` (the caller), `access` (which browsers may call), `gateway` (JSON to gRPC),
+//! In reading order: this module (the command), `access` (which browsers may call), `gateway` (JSON to gRPC),
 //! `assets` (the files in `page/`), `http` (paths, checks and headers).
 
-mod identity;
 mod access;
 mod gateway;
-mod assets;
+pub(crate) mod assets;
 mod http;
 
 use std::net::Ipv4Addr;
@@ -17,9 +16,9 @@ use tokio::net::TcpListener;
 
 use self::gateway::Gateway;
 use self::http::Site;
-use self::identity::Identity;
 use crate::connection::Connection;
 use crate::failure::Failure;
+use crate::identity::Identity;
 use crate::output::print_line;
 
 /// Arguments of `roadstead ui`.

@@ -46,7 +46,7 @@ pub const GROUPS: [(&str, &[&str]); 8] = [
             "support-bundle",
         ],
     ),
-    ("Set up this program", &["config", "version", "completion"]),
+    ("Set up this program", &["login", "logout", "whoami", "config", "version", "completion"]),
 ];
 
 /// Replaces the flat list of commands in the help of `root`.

@@ -58,6 +58,7 @@ pub mod bridge;
 pub mod spill;
 pub mod dev;
 pub mod config;
+pub mod login;
 pub mod version;
 pub mod meta;
 pub mod man_pages;
@@ -187,7 +188,7 @@ enum Verb {
     /// Create, list and revoke the tokens with which programs call the portal.
     #[command(subcommand, after_help = "Examples:\n  roadstead token create signup --owner acme\n  roadstead token revoke signup")]
     Token(token::TokenVerb),
-    /// Serve the API as HTTP and JSON, for callers with a token.
+    /// Serve the API as HTTP and JSON, the page and logins.
     Portal(Box<portal::Portal>),
     /// Create and run replicas of the placement service.
     #[command(
@@ -237,6 +238,12 @@ enum Verb {
     /// Web program of the tenant that the demo moves.
     #[command(hide = true)]
     DemoShop(crate::demo::shop::Shop),
+    /// Log in at a portal, with your company's account or a program's JWT.
+    Login(login::Login),
+    /// End a login.
+    Logout(login::Logout),
+    /// Show your name, role and owners.
+    Whoami(login::Whoami),
     /// Show and change contexts: addresses and certificates of placement services.
     #[command(subcommand, after_help = "Examples:\n  roadstead config get-contexts\n  roadstead config use-context production")]
     Config(config::ConfigVerb),
@@ -282,6 +289,9 @@ impl Verb {
             Self::Logs(verb) => verb.run().await,
             Self::Outputs(verb) => verb.run().await,
             Self::Wait(verb) => verb.run().await,
+            Self::Login(verb) => verb.run().await,
+            Self::Logout(verb) => verb.run().await,
+            Self::Whoami(verb) => verb.run().await,
             Self::Version(verb) => verb.run().await,
             Self::Apply(verb) => verb.run().await,
             Self::Diff(verb) => verb.run().await,

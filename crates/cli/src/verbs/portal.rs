@@ -5,7 +5,7 @@ use std::num::NonZeroU32;
 use std::path::PathBuf;
 
 use clap::Args;
-use roadstead_portal::{Config, DEFAULT_RATE, KeyFiles, Transport};
+use roadstead_portal::{Config, DEFAULT_RATE, KeyFiles, LoginConfig, Transport};
 use roadstead_server::auth;
 use roadstead_server::config::Listen;
 use roadstead_server::listener::raise_open_files;
@@ -28,7 +28,7 @@ use crate::failure::Failure;
       --tls-cert api.example.com.crt --tls-key api.example.com.key
 
 Callers send `POST /v1/METHOD` with a secret of `roadstead token create`; /openapi.json describes all methods. The portal stores
-nothing, so several can run side by side. Changed certificate files are loaded without a restart."
+nothing, so several can run side by side. Changed files are loaded without a restart. docs/guides/logins.md shows the file of --logins."
 )]
 pub struct Portal {
     /// Address to listen on for callers.
@@ -58,6 +58,9 @@ pub struct Portal {
     /// Serve plain HTTP, because an entry in front of the portal ends TLS. Only that entry may be able to connect.
     #[arg(long, conflicts_with_all = ["tls_cert", "tls_key"])]
     behind_entry: bool,
+    /// File with providers of logins, and rules that give roles (YAML). With it, the portal also serves the page.
+    #[arg(long, value_name = "FILE", env = "ROADSTEAD_LOGINS")]
+    logins: Option<PathBuf>,
     /// Calls per second of each token.
     #[arg(long, default_value_t = DEFAULT_RATE)]
     rate: NonZeroU32,
@@ -89,8 +92,9 @@ impl Portal {
         let (listener, metrics) = (listen(self.listen)?, self.listen_metrics.map(listen).transpose()?);
         let (address, termination) = (listener.local_addr()?, crate::signals::terminated());
         let issuer = KeyFiles { certificate: self.issuer_cert, key: self.issuer_key };
-        let portal =
-            start(Config { listener, metrics, transport, servers: self.servers, authorities: self.ca, issuer, rate: self.rate, allows })?;
+        let logins = self.logins.map(|file| LoginConfig { file, fetch: crate::https::fetch, page: crate::ui::assets::find });
+        let (servers, authorities, rate) = (self.servers, self.ca, self.rate);
+        let portal = start(Config { listener, metrics, transport, servers, authorities, issuer, rate, allows, logins })?;
         tracing::info!(%address, "portal started");
         tokio::select! {
             _ = tokio::signal::ctrl_c() => {}

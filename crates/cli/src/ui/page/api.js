@@ -1,9 +1,13 @@
-// Calls the placement service through `roadstead ui`, and holds the session.
+// Calls the placement service through `roadstead ui` or a portal, and holds the session.
 
 /** @import * as T from "./types.js" */
 
 /** Name of the session key in `localStorage`. Only pages with the same host and port can read it. */
 const KEY = "roadstead-session";
+/** Name of the page's address in `sessionStorage`, while the browser is at the provider of logins. */
+const RETURN = "roadstead-return";
+/** The portal's codes for which `roadstead ui` has the status 422. Views see the same status from both. */
+const REFUSALS = ["FAILED_PRECONDITION", "RESOURCE_EXHAUSTED", "UNIMPLEMENTED", "INTERNAL", "DATA_LOSS"];
 /** The most objects that the service returns in one page. */
 const MAX_PAGE_SIZE = 5000;
 
@@ -28,19 +32,25 @@ export class Problem extends Error {
  */
 export const hasStatus = (error, status) => error instanceof Problem && error.status === status;
 
+/** Where this browser logs in, if a portal serves the page. A portal keeps the session in a cookie. */
+export let loginAddress = "";
+
 /**
  * @param {string} path
  * @param {object} [request]
- * @param {string} [secret]
+ * @param {string | null} [secret]
  */
-async function post(path, request = {}, secret = localStorage.getItem(KEY) ?? "") {
-  const options = { method: "POST", headers: { authorization: `Bearer ${encodeURIComponent(secret)}` }, body: JSON.stringify(request) };
-  const response = await fetch(path, options).catch(() => {
+async function post(path, request = {}, secret = localStorage.getItem(KEY)) {
+  const headers = new Headers(secret && !loginAddress ? { authorization: `Bearer ${encodeURIComponent(secret)}` } : {});
+  const response = await fetch(path, { method: "POST", headers, body: JSON.stringify(request) }).catch(() => {
+    if (loginAddress) throw new Problem(0, "the portal does not answer", ["check your network"]);
     throw new Problem(0, "`roadstead ui` does not answer", ["start it again, and open the link that it prints"]);
   });
+  loginAddress = response.headers.get("roadstead-login") ?? loginAddress;
   if (response.ok) return response.json();
-  const { message, hints } = await response.json().catch(() => ({ message: response.statusText }));
-  throw new Problem(response.status, message, hints);
+  const answer = await response.json().catch(() => ({ message: response.statusText || `status ${response.status}` }));
+  const { message, hints, code } = answer.error ?? answer;
+  throw new Problem(REFUSALS.includes(code) ? 422 : response.status, message, hints);
 }
 
 /** @type {T.Identity} */
@@ -57,6 +67,21 @@ export async function signIn(token) {
 /** Reads `identity`. Fails if this browser has no session. */
 export async function identify() {
   identity = await post("/identity");
+  const earlier = sessionStorage.getItem(RETURN);
+  sessionStorage.removeItem(RETURN);
+  if (earlier) history.replaceState(null, "", earlier);
+}
+
+/** Goes to the provider of logins. Afterwards, `identify` returns to the present view. */
+export function logIn() {
+  sessionStorage.setItem(RETURN, location.hash);
+  location.assign(loginAddress);
+}
+
+/** Ends the session at a portal. */
+export async function logOut() {
+  await post("/logout");
+  location.reload();
 }
 
 /** Lets `roadstead ui` print a new link in its terminal. */

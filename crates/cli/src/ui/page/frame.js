@@ -1,7 +1,7 @@
 // What surrounds the views: the list of sections, the choice of colours, and the page for a browser without a session.
 
 /** @import * as T from "./types.js" */
-import { identity, requestLink, seesFleet } from "./api.js";
+import { identity, logIn, loginAddress, logOut, requestLink, seesFleet } from "./api.js";
 import { h, show, svg } from "./dom.js";
 import { notice, problem, prose } from "./parts.js";
 import { address } from "./route.js";
@@ -48,7 +48,7 @@ export function frame(route, main) {
   const footer = h(
     "footer",
     h("p", h("strong", identity.name), ` · ${identity.role}`),
-    h("p.quiet", { title: servers }, servers),
+    loginAddress ? signOutButton() : h("p.quiet", { title: servers }, servers),
     themeChoice(),
   );
   const skip = h("button.skip", { type: "button", onclick: () => main.focus() }, "Skip to the content");
@@ -58,6 +58,12 @@ export function frame(route, main) {
 /** Applies the colours that the user chose earlier. Without a choice, the page follows the system. */
 export function restoreTheme() {
   document.documentElement.style.colorScheme = localStorage.getItem(THEME) ?? "";
+}
+
+function signOutButton() {
+  const outcome = h("div");
+  const onclick = () => logOut().catch((/** @type {unknown} */ error) => show(outcome, problem(error)));
+  return h("div", h("button", { type: "button", onclick }, "Sign out"), outcome);
 }
 
 function themeChoice() {
@@ -74,6 +80,10 @@ function themeChoice() {
 /** @param {unknown} error Why the browser could not sign in, if it tried. */
 export function signInPage(error) {
   const outcome = h("div", { "aria-live": "polite" }, error !== undefined && problem(error));
+  if (loginAddress) {
+    const button = h("button.primary", { type: "button", onclick: logIn }, "Sign in");
+    return h("main.sign-in", h("div.card", brand(), h("h1", "Sign in with your company's account"), outcome, button));
+  }
   const printed = () => notice("good", "The last link in the terminal is valid now. Open it in this browser.");
   const onclick = async () => show(outcome, await requestLink().then(printed, problem));
   const text = prose("Open the link that `roadstead ui` printed in your terminal. Each link works once.");

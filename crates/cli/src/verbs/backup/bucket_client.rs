@@ -28,10 +28,8 @@ impl BucketClient {
     }
 
     async fn send(&self, request: HttpRequest) -> Result<HttpResponse, Box<dyn std::error::Error + Send + Sync>> {
-        let (scheme, host) = request.uri().scheme().zip(request.uri().authority()).ok_or("the address has no host")?;
-        let mut config = kube::Config::new(format!("{scheme}://{host}").parse()?);
+        let mut config = crate::https::config_for(request.uri())?;
         config.root_cert_file = self.authorities.as_ref().map(Into::into);
-        config.proxy_url = roadstead_controllers::kube_api::proxy_for(&config.cluster_url);
         let (head, body) = request.into_parts();
         let body = axum::body::to_bytes(axum::body::Body::new(body), usize::MAX).await?;
         let request = axum::http::Request::from_parts(head, kube::client::Body::from(body));

@@ -1,0 +1,165 @@
+//! Answers the requests with which browsers and `roadstead login` log in and out.
+//!
+//! The provider knows one address of the portal, [`CALLBACK`]. If the login belongs to `roadstead login`, its state names a port, and the
+//! portal sends the browser on to that port of 127.0.0.1. The code is useless there without the seed, which only the command has.
+
+use std::collections::HashMap;
+
+use axum::body::Body;
+use hyper::header::SET_COOKIE;
+use hyper::http::request::Parts;
+use hyper::{Method, Response, StatusCode};
+use rcgen::SubjectPublicKeyInfo;
+use roadstead_wire::errors::ApiError;
+use roadstead_wire::token::new_secret;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tonic::Code;
+use tracing::info;
+
+use super::grants::{Grants, PERSON_LIFE, PROGRAM_LIFE};
+use super::issuers::Issuers;
+use super::messages::{
+    BROWSER_PATH, BrowserLogin, BrowserRequest, CERTIFICATE_PATH, CODE_PATH, CertificateRequest, Granted, LOGOUT_PATH, Proof,
+};
+use super::people::{self, CALLBACK, refusal_of_provider};
+use super::provider::refused;
+use crate::cookies::{SEED, SESSION, session_secret};
+use crate::errors::Problem;
+use crate::exchange::{JSON, TEXT, bearer, redirect, respond};
+use crate::session::End;
+
+/// The path at which a browser begins to log in.
+pub(crate) const LOGIN_PATH: &str = "/login";
+/// The beginning of a state that names the port of `roadstead login`.
+const PORT_STATE: &str = "port.";
+
+/// One step of a login.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Step {
+    Begin,
+    Callback,
+    Browser,
+    Code,
+    Certificate,
+    Logout,
+}
+
+impl Step {
+    pub(crate) fn of(head: &Parts) -> Option<Self> {
+        match (&head.method, head.uri.path()) {
+            (&Method::GET, LOGIN_PATH) => Some(Self::Begin),
+            (&Method::GET, CALLBACK) => Some(Self::Callback),
+            (&Method::POST, BROWSER_PATH) => Some(Self::Browser),
+            (&Method::POST, CODE_PATH) => Some(Self::Code),
+            (&Method::POST, CERTIFICATE_PATH) => Some(Self::Certificate),
+            (&Method::POST, LOGOUT_PATH) => Some(Self::Logout),
+            _ => None,
+        }
+    }
+}
+
+/// A request for a step.
+pub(crate) struct LoginRequest<'a> {
+    pub(crate) issuers: &'a Issuers,
+    pub(crate) grants: Grants<'a>,
+    pub(crate) head: &'a Parts,
+    pub(crate) body: &'a [u8],
+}
+
+impl LoginRequest<'_> {
+    pub(crate) async fn answer(&self, step: Step) -> Result<Response<Body>, Problem> {
+        match step {
+            Step::Begin => self.begin().await.or_else(|problem| self.as_text(&problem)),
+            Step::Callback => self.callback().await.or_else(|problem| self.as_text(&problem)),
+            Step::Browser => {
+                let (BrowserRequest { port }, seed) = (self.read()?, new_secret());
+                let state = format!("{PORT_STATE}{port}.{}", people::state(&seed));
+                json(&BrowserLogin { url: self.issuers.people()?.address(&seed, &state).await?, state, seed })
+            }
+            Step::Code => json(&self.issuers.people()?.printed_code().await?),
+            Step::Certificate => json(&self.certificate().await?),
+            Step::Logout => self.logout().await,
+        }
+    }
+
+    async fn begin(&self) -> Result<Response<Body>, Problem> {
+        let seed = new_secret();
+        let mut response = redirect(&self.issuers.people()?.address(&seed, &people::state(&seed)).await?)?;
+        response.headers_mut().append(SET_COOKIE, SEED.set(&seed));
+        Ok(response)
+    }
+
+    async fn callback(&self) -> Result<Response<Body>, Problem> {
+        let (provider, query) = (self.issuers.people()?, self.head.uri.query().unwrap_or_default());
+        let fields: HashMap<String, String> = form_urlencoded::parse(query.as_bytes()).into_owned().collect();
+        let field = |name: &str| fields.get(name).map(String::as_str);
+        if let Some(port) = field("state").and_then(|state| state.strip_prefix(PORT_STATE)?.split_once('.')?.0.parse::<u16>().ok()) {
+            return Ok(redirect(&format!("http://127.0.0.1:{port}/?{query}"))?);
+        }
+        let Some(seed) = SEED.find(&self.head.headers).filter(|seed| field("state") == Some(people::state(seed).as_str())) else {
+            return Err(refused("this browser has not begun this login, or has taken too long".to_owned()).into());
+        };
+        let code =
+            field("code").ok_or_else(|| refused(refusal_of_provider(field("error").unwrap_or("no code"), field("error_description"))))?;
+        let caller = provider.by_browser(code, seed).await?;
+        let (secret, _) = self.grants.begin(&caller, PERSON_LIFE).await?;
+        let mut response = redirect("/")?;
+        response.headers_mut().append(SET_COOKIE, SESSION.set(&secret));
+        response.headers_mut().append(SET_COOKIE, SEED.remove());
+        Ok(response)
+    }
+
+    async fn certificate(&self) -> Result<Granted, Problem> {
+        let CertificateRequest { proof, public_key } = self.read()?;
+        let key = SubjectPublicKeyInfo::from_pem(&public_key).map_err(|error| ApiError::invalid("publicKey", error.to_string()))?;
+        let (caller, life) = match &proof {
+            Proof::Browser { code, seed } => (self.issuers.people()?.by_browser(code, seed).await?, PERSON_LIFE),
+            Proof::DeviceCode(code) => (self.issuers.people()?.by_printed_code(code).await?, PERSON_LIFE),
+            Proof::Jwt(text) => (self.issuers.program(text).await?.0, PROGRAM_LIFE),
+        };
+        let replicas = self.grants.replicas;
+        let authorities = replicas.authorities().map_err(|error| ApiError::unavailable(error.to_string()))?;
+        let servers = if self.issuers.servers.is_empty() { replicas.servers().to_vec() } else { self.issuers.servers.clone() };
+        let (secret, login) = self.grants.begin(&caller, life).await?;
+        Ok(Granted { certificate: self.grants.certificate(&login, &key)?, authorities, servers, secret })
+    }
+
+    /// Succeeds also if the login has ended already.
+    async fn logout(&self) -> Result<Response<Body>, Problem> {
+        let (headers, tokens) = (&self.head.headers, self.grants.tokens);
+        let secret = match bearer(headers) {
+            Some(secret) => secret,
+            None => session_secret(headers, &self.issuers.people()?.registration.origin)?,
+        };
+        match tokens.find(secret, false).await {
+            Ok(login) if login.is_login() => {
+                self.grants.end(&login).await?;
+                // The next list no longer has the token, so this portal refuses it from the answer on.
+                let _refused = tokens.find(secret, true).await;
+            }
+            Ok(_) => return Err(refused("this token is no login; `roadstead token revoke` ends it".to_owned()).into()),
+            Err(End::Invalid) => {}
+            Err(end) => return Err(ApiError::from(end).into()),
+        }
+        let mut response = respond(StatusCode::OK, JSON, "{}\n");
+        response.headers_mut().append(SET_COOKIE, SESSION.remove());
+        Ok(response)
+    }
+
+    fn read<T: DeserializeOwned>(&self) -> Result<T, ApiError> {
+        let malformed = |error| ApiError::new(Code::InvalidArgument, "MALFORMED_MESSAGE", format!("the body is not valid: {error}"));
+        serde_json::from_slice(self.body).map_err(malformed)
+    }
+
+    /// A refusal for a person who has followed a link.
+    fn as_text(&self, problem: &Problem) -> Result<Response<Body>, Problem> {
+        info!(error = problem.message, "a browser's login failed");
+        let origin = &self.issuers.people()?.registration.origin;
+        Ok(respond(problem.status, TEXT, format!("The login has failed: {}.\n\nTry again at {origin}{LOGIN_PATH}\n", problem.message)))
+    }
+}
+
+fn json(answer: &impl Serialize) -> Result<Response<Body>, Problem> {
+    Ok(respond(StatusCode::OK, JSON, serde_json::to_vec(answer).map_err(|error| ApiError::internal(error.to_string()))?))
+}
