@@ -54,6 +54,8 @@ portal:
   tlsSecret: ""
   # Serves plain HTTP, because an Ingress or a Gateway ends TLS. Let only that entry connect to the portal.
   behindEntry: false
+  # A Secret whose key logins.yaml names providers of logins. With it, the portal also serves the page. See docs/guides/logins.md.
+  loginsSecret: ""
   service:
     type: ClusterIP
     annotations: {}

@@ -160,6 +160,7 @@ fn the_services_chart_has_the_objects_of_install() -> Result<()> {
     let settings = Settings {
         image: Some("registry.example/roadstead:7".to_owned()),
         pull_secret: Some("registry".to_owned()),
+        logins_secret: Some("team".to_owned()),
         storage_class: Some("gp3".to_owned()),
         store: Some("s3:s3.example/tenants".to_owned()),
         service_annotations: vec![("internal".to_owned(), "true".to_owned())],
@@ -171,7 +172,7 @@ fn the_services_chart_has_the_objects_of_install() -> Result<()> {
         let values = json!({
             "image": settings.image, "imagePullSecrets": [{"name": "registry"}], "storage": {"className": "gp3"}, "newGroup": !is_closed,
             "certificates": {"secret": manifests::PKI_SECRET}, "service": service, "relay": {"enabled": true, "service": service},
-            "portal": {"enabled": true, "tlsSecret": manifests::PORTAL_SECRET},
+            "portal": {"enabled": true, "tlsSecret": manifests::PORTAL_SECRET, "loginsSecret": "team"},
             "backup": {"store": manifests::STORE, "credentialsSecret": manifests::STORE_SECRET},
             "bridge": {"namespaces": {"team": ["acme", "globex"], "shops": ["*"]}},
         });

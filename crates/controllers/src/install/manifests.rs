@@ -258,10 +258,12 @@ fn portal_pod(record: &Record) -> Value {
     let servers = each_replica("server", CLIENT_PORT);
     let files =
         "--ca=/pki/ca.crt --issuer-cert=/pki/portal.crt --issuer-key=/pki/portal.key --tls-cert=/pki/tls.crt --tls-key=/pki/tls.key";
+    let logins = record.settings.logins_secret.as_deref().map(|secret| source(secret, &["logins.yaml"]));
+    let logins_flag = if logins.is_some() { "--logins=/pki/logins.yaml" } else { "" };
     let portal = json!({
         "name": "portal",
         "command": words("roadstead portal"),
-        "args": words(&format!("--listen=[::]:7423 --listen-metrics=[::]:7424 {servers} {files}")),
+        "args": words(&format!("--listen=[::]:7423 --listen-metrics=[::]:7424 {servers} {files} {logins_flag}")),
         "ports": ports(&[("portal", 7423), ("metrics", 7424)]),
         "readinessProbe": with(probe("/readyz", "portal", 2, 3), json!({"httpGet": {"scheme": "HTTPS"}})),
         "volumeMounts": [{"name": "pki", "mountPath": "/pki", "readOnly": true}],
@@ -270,7 +272,7 @@ fn portal_pod(record: &Record) -> Value {
     let fields = json!({
         "topologySpreadConstraints": spread(PORTAL, "kubernetes.io/hostname"),
         "containers": [container(record, ["200m", "256Mi", "2Gi"], portal)],
-        "volumes": pki_volume(json!(sources)),
+        "volumes": pki_volume(sources.into_iter().chain(logins).collect()),
     });
     pod(record, fields)
 }

@@ -36,6 +36,10 @@ pub struct Settings {
     #[arg(long, value_name = "LOCATION", value_parser = bucket)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub store: Option<String>,
+    /// Secret in the namespace `roadstead` whose key logins.yaml is the portal's file of logins. An empty text turns logins off.
+    #[arg(long, value_name = "NAME")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub logins_secret: Option<String>,
     /// Run the bridge, and let the objects of the kind Tenant in a namespace declare the tenants of these owners; repeatable. `*` stands
     /// for all owners, and NAMESPACE= removes a namespace.
     #[arg(long, value_name = "NAMESPACE=OWNERS")]
@@ -99,8 +103,19 @@ impl Record {
     /// A flag would change the replicas' volumes, which a StatefulSet does not allow.
     pub fn updated(&self, flags: Settings) -> Result<Self, Error> {
         // Each admin may choose a name for the context. The stored name stays the default.
-        let Settings { image, pull_secret, storage_class, service_annotations, server, store, bridge, name: _, agent_may_read_keys, trial } =
-            flags;
+        let Settings {
+            image,
+            pull_secret,
+            storage_class,
+            service_annotations,
+            server,
+            store,
+            logins_secret,
+            bridge,
+            name: _,
+            agent_may_read_keys,
+            trial,
+        } = flags;
         let mut settings = self.settings.clone();
         if storage_class.is_some_and(|class| Some(class) != settings.storage_class) || trial && !settings.trial {
             let error = Error::invalid("--storage-class and --trial cannot change after the first `install`");
@@ -113,6 +128,7 @@ impl Record {
             (&mut settings.pull_secret, pull_secret),
             (&mut settings.server, server),
             (&mut settings.store, store),
+            (&mut settings.logins_secret, logins_secret),
         ] {
             *slot = given.or(slot.take());
         }
@@ -120,6 +136,7 @@ impl Record {
             settings.service_annotations.retain(|(known, _)| *known != key);
             settings.service_annotations.extend((!value.is_empty()).then_some((key, value)));
         }
+        settings.logins_secret.take_if(|name| name.is_empty());
         settings.bridge.retain(|known| bridge.iter().all(|given| given.namespace != known.namespace));
         settings.bridge.extend(bridge.into_iter().filter(|given| !given.owners.is_empty()));
         settings.bridge.sort();
@@ -156,6 +173,13 @@ mod tests {
         let updated = installed().updated(flags("--image a:2 --storage-class gp3 --service-annotation zone=")).unwrap();
         let settings = flags("--image a:2 --storage-class gp3 --service-annotation internal=true --agent-may-read-keys");
         assert_eq!(updated, Record { settings, ..installed() });
+    }
+
+    #[test]
+    fn logins_stay_on_until_an_empty_name_turns_them_off() {
+        let with_logins = installed().updated(flags("--logins-secret team")).unwrap().updated(flags("")).unwrap();
+        assert_eq!(with_logins.settings.logins_secret.as_deref(), Some("team"));
+        assert_eq!(with_logins.updated(flags("--logins-secret=")).unwrap(), installed());
     }
 
     #[test]

@@ -45,6 +45,9 @@ containers:
       {{- else }}
       - --behind-entry
       {{- end }}
+      {{- if $portal.loginsSecret }}
+      - --logins=/pki/logins.yaml
+      {{- end }}
       {{- range $portal.extraArgs }}
       - {{ quote . }}
       {{- end }}
@@ -80,5 +83,10 @@ volumes:
         - secret:
             name: {{ quote . }}
             items: [{key: tls.crt, path: tls.crt}, {key: tls.key, path: tls.key}]
+        {{- end }}
+        {{- with $portal.loginsSecret }}
+        - secret:
+            name: {{ quote . }}
+            items: [{key: logins.yaml, path: logins.yaml}]
         {{- end }}
 {{- end }}
