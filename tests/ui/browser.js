@@ -64,6 +64,21 @@ export async function visit(page, path) {
 }
 
 /**
+ * Like `visit`, but without a reload, and therefore faster. It waits only if the path names another page than the shown one.
+ * @param {Page} page
+ * @param {string} path
+ */
+export async function enter(page, path) {
+  await page.evaluate(async (hash) => {
+    if (location.hash === hash) return;
+    const changed = new Promise((resolve) => addEventListener("hashchange", resolve, { once: true }));
+    location.hash = hash;
+    await changed;
+  }, `#${path}`);
+  await page.locator(".view:not([aria-busy])").waitFor({ state: "attached" });
+}
+
+/**
  * Presses the only button with this name.
  * @param {Page} page
  * @param {string} name
@@ -97,7 +112,7 @@ export const untilState = (page, state) => page.locator(".heading").getByText(st
  */
 export async function untilRows(page, count) {
   await page.locator(`tbody > tr:last-child:nth-child(${count})`).waitFor();
-  return page.locator("tbody td:first-child > a").allTextContents();
+  return page.locator("tbody td:first-child > .cell > a").allTextContents();
 }
 
 /**

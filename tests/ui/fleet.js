@@ -168,10 +168,11 @@ export class Fleet {
    * Starts `roadstead ui` with a new certificate.
    * @param {string} role
    * @param {string} name
+   * @param {string[]} flags Of `roadstead pki issue`.
    */
-  async uiAs(role, name) {
+  async uiAs(role, name, ...flags) {
     const pki = join(this.folder, "pki");
-    await this.run("pki", "issue", role, name, "--dir", pki);
+    await this.run("pki", "issue", role, name, "--dir", pki, ...flags);
     return this.serve("ui", "--cert", join(pki, `${role}-${name}.crt`), "--key", join(pki, `${role}-${name}.key`));
   }
 

@@ -55,15 +55,6 @@ export function testGuards({ fleet, errors, browser }) {
     assert.match((await send(link, "/", {})).headers["content-security-policy"], /default-src 'none'.*frame-ancestors 'none'/);
   });
 
-  test("a client sees only tenants", async () => {
-    const page = await open(browser(), await (await fleet.uiAs("client", "portal")).link(), errors);
-    await page.getByRole("link", { name: "acme-ledger" }).click();
-    await page.getByRole("region", { name: "Why it is here" }).waitFor();
-    assert.deepEqual(await page.locator("aside nav a").allInnerTexts(), ["Tenants"]);
-    assert.equal(await page.getByRole("alert").count(), 0);
-    await page.close();
-  });
-
   test("a link works once, a viewer can change nothing, and a lost server is reported", async () => {
     const ui = await fleet.uiAs("viewer", "victor");
     const link = new URL(await ui.link());

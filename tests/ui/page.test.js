@@ -5,10 +5,11 @@
 /** @import { Browser, Page } from "playwright-core" */
 import assert from "node:assert/strict";
 import { after, afterEach, before } from "node:test";
-import { confirm, launch, open, picture, press, untilRows, untilState, visit } from "./browser.js";
+import { confirm, enter, launch, open, picture, press, untilRows, untilState, visit } from "./browser.js";
 import { application, documentOf, Fleet, MARKUP, until } from "./fleet.js";
 import { testGuards } from "./guards.js";
 import { test } from "./ordered.js";
+import { testSupport } from "./support.js";
 
 const HOUR_MS = 3_600_000;
 const [HISTORY, CLUSTERS] = ["**/GetFillHistory", "**/ListClusters"];
@@ -41,7 +42,7 @@ const card = (name) => page.getByRole("region", { name, exact: true });
 test("an empty fleet says how to begin, and the page follows when it fills", async () => {
   await untilText("The fleet has no clusters");
   assert.doesNotMatch(page.url(), /token/);
-  for (const section of ["tenants", "migrations", "plans", "rollouts", "capacity"]) {
+  for (const section of ["tenants", "migrations", "plans", "rollouts", "capacity", "backups", "usage"]) {
     await visit(page, `/${section}`);
     assert.ok((await page.locator(".empty").count()) > 0 && (await page.getByRole("alert").count()) === 0, await page.innerText("main"));
   }
@@ -99,9 +100,9 @@ test("tenants are searched and paged by the service", async () => {
   assert.deepEqual([...first, ...(await untilRows(page, 7))], names);
   await page.getByRole("link", { name: "Previous" }).click();
   assert.deepEqual(await untilRows(page, 50), first);
-  await page.getByLabel("Name begins with").fill("cobalt-l");
+  await page.getByLabel("Name, owner, hostname").fill("cobalt-l");
   assert.deepEqual(await untilRows(page, 1), ["cobalt-ledger"]);
-  await page.getByLabel("Owner").fill("not an owner!");
+  await page.getByLabel("Owner", { exact: true }).fill("not an owner!");
   await page.getByRole("alert").getByText("is not an owner").waitFor();
 });
 
@@ -166,7 +167,22 @@ test("a tenant is hibernated, woken, deleted and undeleted", async () => {
   await untilState(page, "Running");
 });
 
-test("a move shows its dry run, and holds until it is switched", async () => {
+/**
+ * Checks that the pages of clusters count as many tenants as their lists have.
+ * @param {Record<string, number>} counts
+ * @param {string} holder The cluster that holds a place for a move.
+ */
+async function assertCounts(counts, holder) {
+  for (const [cluster, count] of Object.entries(counts)) {
+    await enter(page, `/clusters/${cluster}`);
+    assert.equal(await page.locator(".figure").first().innerText(), String(count), cluster);
+    assert.equal(await page.getByText("and 1 place held for moves").count(), Number(cluster === holder));
+    await page.getByRole("link", { name: "List the tenants" }).click();
+    await untilRows(page, count);
+  }
+}
+
+test("a move shows its dry run, holds until it is switched, and its tenant counts once", async () => {
   await visit(page, "/tenants/acme-store-4");
   await press(page, "Move…");
   await page.getByLabel("Target").selectOption("ams-1");
@@ -174,15 +190,20 @@ test("a move shows its dry run, and holds until it is switched", async () => {
   await page.getByRole("dialog").getByText("192 GiB").waitFor();
   await confirm(page, "Move");
   await card("Migration").getByText("Verified", { exact: true }).waitFor();
-  await page.emulateMedia({ colorScheme: "dark" });
-  await picture(page, "tenant");
-  await page.emulateMedia({ colorScheme: "light" });
-  await visit(page, "/migrations");
+  await assertCounts({ "ams-1": 7, "fra-2": 16 }, "ams-1");
+  await enter(page, "/");
+  await card("Fill by resource").getByText("57 of 144").waitFor();
+  await card("Fill by resource").getByText("Includes 1 place held for moves").waitFor();
+  await card("Under way").getByText("1 moving").waitFor();
+  await enter(page, "/migrations");
   await press(page, "Pause");
   await press(page, "Resume");
   await page.getByRole("button", { name: "Pause" }).waitFor();
   await press(page, "Switch…");
   await confirm(page, "Switch");
+  await untilText("1 moved");
+  await assertCounts({ "ams-1": 8, "fra-2": 15 }, "fra-2");
+  await enter(page, "/migrations");
   await press(page, "Finish…");
   await confirm(page, "Finish");
   await untilText("No tenant is moving");
@@ -434,4 +455,5 @@ test("made-up sleepers and their savings are shown", async () => {
   await page.unroute("**/ListTenants");
 });
 
+testSupport({ fleet, errors, browser: () => browser, page: () => page });
 testGuards({ fleet, errors, browser: () => browser });

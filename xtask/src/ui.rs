@@ -28,13 +28,13 @@ pub(crate) fn lint(step: &Step) -> Result<Outcome> {
     step.all(&mut [biome, generate, types])
 }
 
-/// The step `ui`: uses the page in Chromium. `binary` waits for the build, so Chromium is installed first, while the lane is idle anyway.
+/// The step `ui`: uses the page in Chromium. `binary` waits for the build, so the tools are installed first, while the lane is idle anyway.
 pub(crate) fn test(step: &Step, binary: impl FnOnce() -> Result<PathBuf>) -> Result<Outcome> {
-    if let Err(why) = linked_modules(step)?.and(tools::chromium(step)?) {
+    if let Err(why) = linked_modules(step)?.and(tools::chromium(step)?).and(tools::restic(step)?) {
         return Ok(Outcome::Missing(why));
     }
     let mut run = command(root().join("tests/ui/run"));
-    rust_tests::run_command(step, "ui", run.env("ROADSTEAD_BIN", binary()?))
+    rust_tests::run_command(step, "ui", run.env("ROADSTEAD_BIN", binary()?).env("PATH", tools::path()?))
 }
 
 /// Installs the packages of `tests/ui`, and links them to the folder in which Node.js looks for them.

@@ -10,10 +10,12 @@ use tonic::{Request, Response, Status};
 use crate::failure::{Exit, Failure};
 use crate::verbs::status;
 
-/// The methods that the page calls, by service. A session cannot reach any other method, such as those for classes, tokens and members.
-const METHODS: [(&str, &[&str]); 7] = [
+/// The methods that the page calls, by service. A session cannot reach any other method, such as those for secrets, tokens and members.
+const METHODS: [(&str, &[&str]); 10] = [
     ("AdminService", &["GetHealth"]),
+    ("BackupService", &["ListBackupStores", "ListBackups", "CreateBackup", "RestoreTenant", "AbortRestore"]),
     ("FleetService", &["ListClusters", "GetCluster", "CordonCluster", "UncordonCluster", "AllowRemovals", "ListClasses", "ListPools"]),
+    ("InstanceService", &["GetAddresses", "GetLogs"]),
     (
         "PlacementService",
         &["ListTenants", "ExplainTenant", "ListTenantEvents", "UpdateTenant", "ReleaseTenant", "UndeleteTenant", "ControlSleep"],
@@ -22,6 +24,7 @@ const METHODS: [(&str, &[&str]); 7] = [
     ("PlanService", &["ListPlans", "GetPlan", "CreatePlan", "ControlPlan", "GetHeadroom"]),
     ("RolloutService", &["ListRollouts", "GetRollout", "StartRollout", "ControlRollout", "UndoRollout"]),
     ("SpillService", &["GetFillHistory", "GetForecast", "GetSpend", "ListOrders"]),
+    ("UsageService", &["GetUsage"]),
 ];
 
 /// A client for the methods in [`METHODS`].

@@ -41,7 +41,7 @@ export function timeChart({ summary, series, max, format }) {
     ];
   });
   const labels = ticks(start, end).map(([time, text]) =>
-    svg("text", { x: `${x(time)}%`, y: "100%", dy: 20, "text-anchor": "middle" }, text),
+    svg("text.tick", { x: `${x(time)}%`, y: "100%", dy: 20, "text-anchor": "middle" }, text),
   );
   const lines = series.map(({ points, tone, look = "" }) => {
     const path = points.map(([time, value]) => `${x(time).toFixed(2)},${y(value).toFixed(2)}`).join(" ");

@@ -2,7 +2,7 @@
 
 /** @import * as T from "./types.js" */
 import { h, show } from "./dom.js";
-import { problem, prose } from "./parts.js";
+import { notice, problem, prose } from "./parts.js";
 import { refresh } from "./route.js";
 
 /** How long the message about a successful change stays. */
@@ -12,6 +12,7 @@ const TOAST_MS = 6000;
  * @typedef {object} Question
  * @property {string} title
  * @property {string} text What the change does.
+ * @property {string} [warning] Shown below the text.
  * @property {string} verb Text of the button.
  * @property {(values: T.Values) => Promise<string>} run Makes the change, and returns the message about its success.
  * @property {boolean} [isDangerous] The button is red, and Enter alone does not press it.
@@ -39,19 +40,22 @@ export async function perform(change, done) {
  * Opens a dialog. It stays open if the change fails, and shows why.
  * @param {Question} question
  */
-export function ask({ title, text, verb, run, isDangerous = false, fields, preview }) {
+export function ask({ title, text, warning, verb, run, isDangerous = false, fields, preview }) {
   const dialog = open(title);
   const [inputs, outcome, failure] = [h("div.fields"), h("div", { "aria-live": "polite" }), h("div")];
   const submit = h(`button.${isDangerous ? "danger.filled" : "primary"}`, { type: "submit" }, verb);
   const cancel = h("button", { type: "button", autofocus: isDangerous && !fields, onclick: () => dialog.close() }, "Cancel");
-  const form = /** @type {HTMLFormElement} */ (h("form", h("p", prose(text)), inputs, outcome, failure, h("footer", cancel, submit)));
+  const intro = [h("p", prose(text)), !!warning && notice("warn", warning)];
+  const form = /** @type {HTMLFormElement} */ (h("form", intro, inputs, outcome, failure, h("footer", cancel, submit)));
   const values = () => Object.fromEntries([...new FormData(form)].map(([name, value]) => [name, String(value).trim()]));
   let latestPreview = 0;
 
-  async function update() {
+  /** @param {string} [changed] Name of the field. */
+  async function update(changed) {
     show(inputs, fields?.(values()));
     show(failure, false);
-    if (!preview) return;
+    // A new dry run after `typedName` would move the button away from the click that has caused it.
+    if (!preview || changed === "typed") return;
     const own = ++latestPreview;
     outcome.setAttribute("aria-busy", "true");
     const content = await preview(values()).catch(problem);
@@ -60,7 +64,7 @@ export function ask({ title, text, verb, run, isDangerous = false, fields, previ
     show(outcome, content);
   }
 
-  form.onchange = update;
+  form.onchange = ({ target }) => update(/** @type {HTMLInputElement} */ (target).name);
   form.onsubmit = async (event) => {
     event.preventDefault();
     if (submit.ariaBusy) return;
@@ -102,7 +106,12 @@ function succeed(message) {
  * @param {T.Attributes} [attributes]
  */
 export const input = (name, title, attributes = {}) =>
-  h("label", { "data-key": name }, title, h("input", { name, autocomplete: "off", spellcheck: "false" }, attributes));
+  h(
+    "label",
+    { "data-key": name },
+    title,
+    h("input", { name, autocomplete: "off", autocapitalize: "off", spellcheck: "false" }, attributes),
+  );
 
 /**
  * @param {string} name

@@ -15,11 +15,12 @@ const HISTORY_LIFE_MS = 60_000;
 const TREND_SHARE = 0.5;
 
 /**
- * The limits of a cluster: the name in the API, the title, and the field in `Resources`.
+ * The limits of a cluster: the name in the API, the title, and the field in `Resources`. The limit on tenants counts places, because a
+ * moving tenant has one in both clusters.
  * @type {{name: string, title: string, field?: keyof T.Resources}[]}
  */
 export const LIMITS = [
-  { name: "tenants", title: "Tenants" },
+  { name: "tenants", title: "Places" },
   { name: "cpu", title: "CPU", field: "cpuMillicores" },
   { name: "memory", title: "Memory", field: "memoryBytes" },
   { name: "pods", title: "Pods", field: "pods" },

@@ -1,11 +1,15 @@
 // What surrounds the views: the list of sections, the choice of colours, and the page for a browser without a session.
 
 /** @import * as T from "./types.js" */
-import { identity, logIn, loginAddress, logOut, requestLink, seesFleet } from "./api.js";
+import { identity, logIn, loginAddress, logOut, requestLink } from "./api.js";
 import { h, show, svg } from "./dom.js";
 import { notice, problem, prose } from "./parts.js";
+import { seesSection } from "./roles.js";
 import { address } from "./route.js";
+import { searchBox } from "./search.js";
+import { backupsView } from "./views/backups.js";
 import { capacityView } from "./views/capacity.js";
+import { classesView } from "./views/classes.js";
 import { clusterView } from "./views/cluster.js";
 import { clustersView } from "./views/clusters.js";
 import { migrationsView } from "./views/migrations.js";
@@ -15,6 +19,7 @@ import { plansView } from "./views/plans.js";
 import { rolloutsView, rolloutView } from "./views/rollouts.js";
 import { tenantView } from "./views/tenant.js";
 import { tenantsView } from "./views/tenants.js";
+import { usageView } from "./views/usage.js";
 
 /** Name of the chosen colours in `localStorage`. */
 const THEME = "roadstead-theme";
@@ -27,10 +32,13 @@ export const SECTIONS = [
   { name: "", title: "Overview", icon: "M2 2h5v7H2zM10 2h4v4h-4zM2 12h5v2H2zM10 9h4v5h-4z", all: overviewView },
   { name: "clusters", title: "Clusters", icon: "M2 2.5h12v4H2zM2 9.5h12v4H2zM4.5 4.5h.1M4.5 11.5h.1", all: clustersView, one: clusterView },
   { name: "tenants", title: "Tenants", icon: "M8 1.5l6 3v7l-6 3-6-3v-7zM2 4.5l6 3 6-3M8 7.5v7", all: tenantsView, one: tenantView },
+  { name: "classes", title: "Classes", icon: "M8 2l6 3-6 3-6-3zM2 8l6 3 6-3M2 11l6 3 6-3", all: classesView },
   { name: "migrations", title: "Migrations", icon: "M2 5h11M10.5 2l3 3-3 3M14 11H3M5.5 8l-3 3 3 3", all: migrationsView },
   { name: "plans", title: "Plans", icon: "M2 4l1.5 1.5L6 3M2 11l1.5 1.5L6 10M9 4.5h5M9 11.5h5", all: plansView, one: planView },
   { name: "rollouts", title: "Roll-outs", icon: "M2 14v-4h4V6h4V2h4v12z", all: rolloutsView, one: rolloutView },
   { name: "capacity", title: "Capacity", icon: "M2 2v12h12M5 10l3-3 2 2 4-5", all: capacityView },
+  { name: "backups", title: "Backups", icon: "M2 3h12v3H2zM3 6v7h10V6M6.5 9h3", all: backupsView },
+  { name: "usage", title: "Usage", icon: "M8 2a6 6 0 100 12A6 6 0 008 2zM8 5v3l2 2", all: usageView },
 ];
 
 const brand = () => h("div.brand", h("img", { src: "icon.svg", alt: "" }), "Roadstead");
@@ -40,7 +48,7 @@ const brand = () => h("div.brand", h("img", { src: "icon.svg", alt: "" }), "Road
  * @param {HTMLElement} main
  */
 export function frame(route, main) {
-  const links = SECTIONS.filter(({ name }) => seesFleet() || name === "tenants").map(({ name, title, icon }) => {
+  const links = SECTIONS.filter(({ name }) => seesSection(name)).map(({ name, title, icon }) => {
     const picture = svg("svg", { viewBox: "0 0 16 16", "aria-hidden": "true" }, svg("path", { d: icon }));
     return h("a", { href: address(name), "aria-current": name === route.section && "page" }, picture, title);
   });
@@ -52,7 +60,7 @@ export function frame(route, main) {
     themeChoice(),
   );
   const skip = h("button.skip", { type: "button", onclick: () => main.focus() }, "Skip to the content");
-  return h("div.frame", skip, h("aside", brand(), h("nav", { "aria-label": "Sections" }, links), footer), main);
+  return h("div.frame", skip, h("aside", brand(), searchBox(), h("nav", { "aria-label": "Sections" }, links), footer), main);
 }
 
 /** Applies the colours that the user chose earlier. Without a choice, the page follows the system. */

@@ -1,20 +1,23 @@
 // Signs in, shows the view that the address names, and keeps it current.
 //
-// In reading order: `api.js` (calls), `dom.js` (elements), `route.js` (the address), `format.js`, `parts.js`, `table.js`, `dialog.js`,
-// `chart.js` and `fill.js` (what views are made of), `views/` (one file for each page), `frame.js` (what surrounds a view).
+// In reading order: `api.js` (calls), `dom.js` (elements), `route.js` (the address), `services.js`, `roles.js`, `pace.js` (costly reads),
+// `format.js`, `parts.js`, `table.js`, `dialog.js`, `chart.js`, `fill.js` and `search.js` (what views are made of), `views/` (the pages and
+// their cards), `frame.js` (what surrounds a view).
 
 /** @import * as T from "./types.js" */
-import { hasStatus, identify, seesFleet, signIn } from "./api.js";
+import { hasStatus, identify, signIn } from "./api.js";
 import { h, show } from "./dom.js";
 import { frame, restoreTheme, SECTIONS, signInPage } from "./frame.js";
+import { forgetReads, wantedPauseMs } from "./pace.js";
 import { empty, problem } from "./parts.js";
+import { seesSection } from "./roles.js";
 import { address, currentRoute, refresh } from "./route.js";
 
 /** The shortest pause between two reads of a page. */
 const REFRESH_MS = 3000;
 /** The pause is at least this multiple of the time that the last read took, so that open pages put little load on a large fleet. */
 const PAUSE_FACTOR = 10;
-/** The longest pause between two reads of a page. */
+/** The longest pause that a slow read causes. */
 const MAX_PAUSE_MS = 30_000;
 /** If a read takes longer, the page says that its content may be old. */
 const SLOW_MS = 5000;
@@ -43,7 +46,7 @@ async function start() {
   } catch (error) {
     return signedOut(refusal ?? (hasStatus(error, 401) ? undefined : error));
   }
-  if (!seesFleet() && currentRoute().section !== "tenants") history.replaceState(null, "", address("tenants"));
+  if (!seesSection(currentRoute().section)) history.replaceState(null, "", address("tenants"));
   shownPage = undefined;
   await read();
 }
@@ -63,14 +66,16 @@ async function read() {
     () => show(banner, h("div.notice.warn", h("p", "Waiting for the placement service. What you see may be old."))),
     SLOW_MS,
   );
-  const section = SECTIONS.find(({ name }) => name === route.section);
+  const section = SECTIONS.find(({ name }) => name === route.section && seesSection(name));
   const load = (route.name ? section?.one : section?.all) ?? (async () => empty("There is no such page"));
+  let leastPauseMs = REFRESH_MS;
   try {
     const content = await load(route);
     if (own !== latestRead) return;
     show(banner, false);
     show(view, content);
     hasContent = true;
+    leastPauseMs = wantedPauseMs(view) || REFRESH_MS;
   } catch (error) {
     if (own !== latestRead) return;
     clearTimeout(timer);
@@ -79,7 +84,7 @@ async function read() {
   }
   view.removeAttribute("aria-busy");
   clearTimeout(timer);
-  const pause = Math.min(Math.max(REFRESH_MS, (performance.now() - begun) * PAUSE_FACTOR), MAX_PAUSE_MS);
+  const pause = Math.max(leastPauseMs, Math.min((performance.now() - begun) * PAUSE_FACTOR, MAX_PAUSE_MS));
   timer = window.setTimeout(() => document.hidden || read(), pause);
 }
 
@@ -94,6 +99,7 @@ function enter(route) {
   app.replaceChildren(frame(route, main));
   if (shownPage) main.focus();
   scrollTo(0, 0);
+  forgetReads();
   [shownPage, hasContent] = [page, false];
   document.title = [route.name, SECTIONS.find(({ name }) => name === route.section)?.title, "Roadstead"].filter(Boolean).join(" · ");
   banner.replaceChildren();
@@ -112,11 +118,11 @@ function showFailure(error) {
 }
 
 /**
- * `/` moves the focus to the page's first search field.
+ * `/` moves the focus to the view's first search field, or else to the search for tenants.
  * @param {KeyboardEvent} event
  */
 function focusSearch(event) {
-  const search = view.querySelector("input[type=search]");
+  const search = view.querySelector("input[type=search]") ?? app.querySelector("input[type=search]");
   if (event.key !== "/" || !(search instanceof HTMLElement) || document.querySelector("input:focus, dialog[open]")) return;
   event.preventDefault();
   search.focus();

@@ -1,11 +1,14 @@
 // Parts that several pages show: headings, cards, badges, bars and messages.
 
 /** @import * as T from "./types.js" */
-import { mayOperate, Problem } from "./api.js";
+import { hasStatus, mayOperate, Problem } from "./api.js";
 import { h } from "./dom.js";
 import { capitalised, NONE, number, percent, relative, sum } from "./format.js";
+import { mayManageTenants, seesSection } from "./roles.js";
 import { address } from "./route.js";
 
+/** The most names in a list of `links`. */
+const MAX_LINKS = 3;
 /** From these shares on, a bar has the colour of a warning, and of an error. */
 export const FILL = { warn: 0.8, bad: 0.95 };
 
@@ -56,11 +59,25 @@ export const facts = (items) =>
 export const badge = (text, tone) => h(`span.badge.${tone}`, text);
 
 /**
- * A link to an object.
+ * A link to an object, or only its name if the role may not see it.
  * @param {string} section
  * @param {string | undefined} name
  */
-export const link = (section, name) => (name ? h("a.name", { href: address(section, name) }, name) : NONE);
+export function link(section, name) {
+  if (!name) return NONE;
+  return seesSection(section) ? h("a.name", { href: address(section, name) }, name) : name;
+}
+
+/**
+ * The first of some objects, as in `a, b, c and 7 more`.
+ * @param {string | undefined} section Absent if the objects have no pages.
+ * @param {string[]} names
+ * @param {number} total
+ */
+export function links(section, names, total) {
+  const named = names.slice(0, MAX_LINKS).map((name, index) => [index > 0 && ", ", section ? link(section, name) : name]);
+  return [named, total > named.length && ` and ${number(total - named.length)} more`];
+}
 
 /** @param {{source: string, target: string}} move */
 export const fromTo = ({ source, target }) => [link("clusters", source), " → ", target ? link("clusters", target) : "chosen later"];
@@ -69,12 +86,25 @@ export const fromTo = ({ source, target }) => [link("clusters", source), " → "
 export const time = (value) => (value ? h("time", { datetime: value, title: new Date(value).toLocaleString() }, relative(value)) : NONE);
 
 /**
- * A button that changes something. It cannot be pressed again while `run` is under way. Roles that may only read get no button.
+ * A button for operators.
+ * @type {typeof button}
+ */
+export const action = (text, run, look) => mayOperate() && button(text, run, look);
+
+/**
+ * A button for operators and clients.
+ * @type {typeof button}
+ */
+export const tenantAction = (text, run, look) => mayManageTenants() && button(text, run, look);
+
+/**
+ * A button that cannot be pressed again while `run` is under way.
  * @param {string} text
  * @param {() => unknown} run
  * @param {"primary" | "danger" | ""} [look]
+ * @returns {HTMLElement | false}
  */
-export function action(text, run, look = "") {
+function button(text, run, look = "") {
   /** @type {T.Handler} */
   const onclick = async (event) => {
     const button = /** @type {HTMLElement} */ (event.currentTarget);
@@ -83,7 +113,7 @@ export function action(text, run, look = "") {
     await run();
     button.ariaBusy = null;
   };
-  return mayOperate() && h(`button.${look}`, { type: "button", "data-key": text, onclick }, text);
+  return h(`button.${look}`, { type: "button", "data-key": text, onclick }, text);
 }
 
 /** @param {number} share */
@@ -147,6 +177,18 @@ export const notice = (tone, message, more) => h(`div.notice.${tone}`, h("p", pr
 export function verdictNotice(verdict) {
   if (verdict?.result === "RESULT_UNKNOWN") return notice("warn", verdict.message);
   return verdict?.result === "RESULT_FAILED" && verdict.reason !== "REASON_NOT_BEGUN" && notice("bad", verdict.message);
+}
+
+/**
+ * Shows the result of `inBackground`. A refusal is no error here, because only the service knows which logs a client may read.
+ * @template Answer
+ * @param {import("./pace.js").Result<Answer>} result
+ * @param {(answer: Answer) => T.Content} content
+ */
+export function whenRead({ answer, error }, content) {
+  if (answer) return content(answer);
+  if (!(error instanceof Error)) return h("p.body.quiet", "Reading…");
+  return notice(hasStatus(error, 403) ? "quiet" : "warn", error.message);
 }
 
 /**

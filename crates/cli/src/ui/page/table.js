@@ -30,7 +30,8 @@ export function table(columns, rows, key) {
     h(
       "tr",
       { "data-key": key(row) },
-      columns.map(({ cell, look = "" }) => h(`td.${look}`, cell(row))),
+      // On a phone, a row is a list, and each cell shows the title of its column.
+      columns.map(({ title, cell, look = "" }) => h(`td.${look}`, { "data-title": title }, h("div.cell", cell(row)))),
     );
   return h("div.table", h("table", h("thead", h("tr", columns.map(columnHead))), h("tbody", rows.map(line))));
 }
@@ -98,7 +99,14 @@ const setFilter = (name, pauseMs) => (event) => {
  */
 export function searchFilter(name, title) {
   const value = currentRoute().query.get(name) ?? "";
-  const attributes = { type: "search", placeholder: title, "aria-label": title, autocomplete: "off", spellcheck: "false" };
+  const attributes = {
+    type: "search",
+    placeholder: title,
+    "aria-label": title,
+    autocomplete: "off",
+    autocapitalize: "off",
+    spellcheck: "false",
+  };
   return h("input", attributes, { value, "data-from-address": true, oninput: setFilter(name, TYPING_PAUSE_MS) });
 }
 

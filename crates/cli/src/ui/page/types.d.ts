@@ -3,12 +3,14 @@
 export type * from "roadstead/v1/admin.js";
 export type * from "roadstead/v1/backup.js";
 export type * from "roadstead/v1/fleet.js";
+export type * from "roadstead/v1/instance.js";
 export type * from "roadstead/v1/migration.js";
 export type * from "roadstead/v1/placement.js";
 export type * from "roadstead/v1/plan.js";
 export type * from "roadstead/v1/rollout.js";
 export type * from "roadstead/v1/spill.js";
 export type * from "roadstead/v1/types.js";
+export type * from "roadstead/v1/usage.js";
 
 /** A request in which every field may be left out. In JSON, a field mask is a text with commas. */
 export type Sparse<T> = T extends (infer Item)[]

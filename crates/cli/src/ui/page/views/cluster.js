@@ -1,4 +1,4 @@
-// One cluster: its fill now and over time, its drain, and what an operator can do with it.
+// One cluster: its tenants in trouble, its fill now and over time, its drain, and what an operator can do with it.
 
 /** @import * as T from "../types.js" */
 import { fleet, migrations, present } from "../api.js";
@@ -8,21 +8,28 @@ import { chosenHours, cpuAndMemory, fillByResource, fillOf, fullAt, histories, p
 import { count, duration, NONE, number, percent } from "../format.js";
 import { action, card, facts, heading, link, notice, problem, progress, tiles, time, verdictNotice } from "../parts.js";
 import { address } from "../route.js";
+import { quoted } from "../search.js";
 import { pagedTable } from "../table.js";
 import { clusterBadges, concerns } from "./clusters.js";
-import { migrationTable } from "./migrations.js";
+import { migrationTable, secondPlace } from "./migrations.js";
 import { newPlanAction } from "./plans.js";
+import { troubledTenants, troubleTable } from "./tenants.js";
 
 /** The most removals that one request may allow. */
 const MAX_REMOVALS = 1000;
+/** The most tenants in trouble that the page shows. */
+const MAX_TROUBLED = 10;
+/** The most migrations that the service returns in one page. */
+const MAX_MIGRATIONS = 5000;
 
 /** @type {T.View} */
 export async function clusterView(route) {
   const { name } = route;
   const past = histories(name, chosenHours(route)).then(([history]) => history);
-  const [answer, moves, peaks, fullTime] = await Promise.all([
+  const [answer, moves, troubled, peaks, fullTime] = await Promise.all([
     fleet.GetCluster({ name }),
-    migrations.ListMigrations({ cluster: name }).then(movesCard, problem),
+    migrations.ListMigrations({ cluster: name, pageSize: MAX_MIGRATIONS }).then((page) => page.migrations),
+    troubleCard(name).catch(problem),
     past.then(peakChart, problem),
     past.then(
       (history) => history?.fullTime,
@@ -33,6 +40,8 @@ export async function clusterView(route) {
   const [spec, status] = [present(cluster.spec), present(cluster.status)];
   const drain = spec.draining ? (await migrations.GetDrain({ name })).drain : undefined;
   const { info } = status;
+  const held = moves.filter((move) => secondPlace(move) === name).length;
+  const list = h("a", { href: address("tenants", "", { cluster: name }) }, "List the tenants");
   return [
     heading(name, {
       badges: clusterBadges(cluster),
@@ -42,9 +51,10 @@ export async function clusterView(route) {
     h(
       "div.notices",
       concerns(cluster).map(({ tone, text }) => notice(tone, text)),
+      troubled,
     ),
     tiles([
-      ["Tenants", number(status.tenants), h("a", { href: address("tenants", "", { cluster: name }) }, "List the tenants")],
+      ["Tenants", number(Math.max(status.tenants - held, 0)), [held > 0 && h("p", `and ${count(held, "place")} held for moves`), list]],
       ["Fill", percent(fillOf(cluster)), "of the most used limit"],
       ["Full", fullAt(fullTime), fullTime ? "by the trend of the last week" : "not in the forecast"],
       [
@@ -54,13 +64,17 @@ export async function clusterView(route) {
       ],
     ]),
     h("div.columns.wide-left", card("Peaks over time", peaks, periodFilter()), card("Fill by resource", fillByResource([cluster]))),
-    h("div.notices", drain && drainCard(drain), moves),
+    h("div.notices", drain && drainCard(drain), moves.length > 0 && card("Migrations", migrationTable(moves))),
     card("Details", details(spec, status)),
   ];
 }
 
-/** @param {T.ListMigrationsResponse} answer */
-const movesCard = ({ migrations }) => migrations.length > 0 && card("Migrations", migrationTable(migrations));
+/** @param {string} cluster */
+async function troubleCard(cluster) {
+  const { tenants, hasMore } = await troubledTenants([`cluster = ${quoted(cluster)}`], MAX_TROUBLED);
+  const all = h("a", { href: address("tenants", "", { cluster, trouble: "true" }) }, "List them all");
+  return tenants.length > 0 && card("Tenants in trouble", troubleTable(tenants), hasMore && all);
+}
 
 /**
  * @param {T.ClusterSpec} spec

@@ -108,5 +108,5 @@ export function concerns(cluster) {
  */
 export function crowding({ spec, status }) {
   if (!spec?.highWater || !status || status.tenants <= spec.highWater) return "";
-  return `With ${count(status.tenants, "tenant")}, it is above the high-water mark of ${number(spec.highWater)}. A plan to rebalance relieves it.`;
+  return `With ${count(status.tenants, "place")} taken, it is above the high-water mark of ${number(spec.highWater)}. A plan to rebalance relieves it.`;
 }

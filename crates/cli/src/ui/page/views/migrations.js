@@ -4,7 +4,7 @@
 import { allClusters, migrations, present } from "../api.js";
 import { ask, checkbox, perform, select } from "../dialog.js";
 import { h } from "../dom.js";
-import { bytes, capitalised, count, duration, label, money, NONE } from "../format.js";
+import { bytes, capitalised, count, duration, label, money, NONE, number, sum } from "../format.js";
 import { action, badge, card, empty, facts, fromTo, heading, link, notice, progress, time } from "../parts.js";
 import { pagedTable } from "../table.js";
 
@@ -41,12 +41,41 @@ const WAYS = [
   ["VOLUME_WAY_HAND_OVER", "Hand them over"],
 ];
 
+/**
+ * The word with which all pages count a migration in this stage.
+ * @param {string} stage Its name in the API or on the command line.
+ */
+export function moveWord(stage) {
+  /** @type {Record<string, string>} */
+  const words = { queued: "Queued", soak: "Moved", cleanup: "Moved", rollback: "Move aborted" };
+  return words[stage.replace("MIGRATION_STAGE_", "").replace("_", "").toLowerCase()] ?? "Moving";
+}
+
+/**
+ * As in `2 moving, 5 moved`.
+ * @param {[stage: string, count: number][]} stages
+ */
+export function moveCounts(stages) {
+  const groups = [...Map.groupBy(stages, ([stage]) => moveWord(stage))].sort(([a], [b]) => a.localeCompare(b));
+  return groups.map(([word, own]) => `${number(sum(own.map(([, count]) => count)))} ${word.toLowerCase()}`).join(", ");
+}
+
+/**
+ * The cluster in which a migration holds a place although its tenant is listed in the other cluster; absent for a queued move.
+ * @param {T.Migration} migration
+ */
+export function secondPlace({ stage, source, target }) {
+  if (stage === "MIGRATION_STAGE_QUEUED") return undefined;
+  return ["MIGRATION_STAGE_ACTIVATE", "MIGRATION_STAGE_SOAK", "MIGRATION_STAGE_CLEANUP"].includes(stage) ? source : target;
+}
+
 /** @type {T.View} */
 export async function migrationsView() {
   const { migrations: all, nextPageToken } = await migrations.ListMigrations({});
   const none = empty("No tenant is moving", "Move a tenant from its page, drain a cluster, or apply a plan.");
+  const counts = !nextPageToken && all.length > 0 && `${moveCounts(all.map(({ stage }) => [stage, 1]))}. `;
   return [
-    heading("Migrations", { text: "Tenants are copied while they run, and are stopped only for the last copy and a restart." }),
+    heading("Migrations", { text: [counts, "Tenants are copied while they run, and are stopped only for the last copy and a restart."] }),
     h("div.card", all.length > 0 ? migrationTable(all) : none),
     !!nextPageToken && notice("quiet", `These are the first ${count(all.length, "migration")}. The page of a cluster lists its own.`),
   ];
@@ -150,7 +179,7 @@ function copyBar({ progress: copy }) {
 }
 
 /**
- * The buttons that the stage allows. Changes that lose data exist only on the command line.
+ * The buttons that the stage allows. None of them loses data.
  * @param {T.Migration} migration
  */
 function controls({ tenant: name, source, target, stage, paused, volumes, oldCopies }) {

@@ -1,26 +1,29 @@
 // The whole fleet on one page: what needs attention, how full it is, and what is under way.
 
 /** @import * as T from "../types.js" */
-import { admin, allClusters, migrations, placement, plans, rollouts } from "../api.js";
+import { admin, allClusters, migrations, plans, rollouts } from "../api.js";
 import { h } from "../dom.js";
 import { chosenHours, fillByResource, fillOf, fullAt, histories, peakChart, periodFilter } from "../fill.js";
 import { capitalised, count, label, NONE, number, percent, sum } from "../format.js";
-import { badge, card, empty, FILL, heading, legend, link, meter, problem, progress, prose, tiles, toneOfFill } from "../parts.js";
+import { slowPace } from "../pace.js";
+import { badge, card, empty, FILL, heading, legend, link, links, meter, problem, progress, prose, tiles, toneOfFill } from "../parts.js";
 import { address } from "../route.js";
 import { crowding } from "./clusters.js";
-import { holdUp } from "./migrations.js";
+import { holdUp, moveCounts } from "./migrations.js";
 import { isActive, newPlanAction, planBadge, planShares } from "./plans.js";
 import { isOpen, rolloutBadge, rolloutShares } from "./rollouts.js";
-import { toneOfTrouble } from "./tenants.js";
+import { toneOfTrouble, troubledTenants } from "./tenants.js";
 
 /** The most items in a list on this page. */
 const MAX_ITEMS = 6;
 /** The most clusters that are shown with their names. */
 const MAX_NAMED = 40;
-/** The most objects of a finding that are shown with their names. */
+/** The most tenants in trouble that are shown with their names. */
 const MAX_TROUBLED = 3;
-/** The most migrations that are counted. */
-const MAX_COUNTED = 200;
+/** The most migrations that are searched for the causes of their troubles. */
+const MAX_MIGRATIONS = 200;
+/** `GetHealth` reads every tenant. From `LARGE_FLEET` tenants on, the pause grows with their number: one minute for 100,000. */
+const [LARGE_FLEET, PAUSE_MS_PER_TENANT, MAX_PAUSE_MS] = [10_000, 0.6, 300_000];
 /**
  * The findings that move the list to the top of the page.
  * @type {T.Finding_Reason[]}
@@ -46,13 +49,16 @@ const SECTIONS = [
 /** @type {T.View} */
 export async function overviewView(route) {
   const running = readWork();
-  const [health, clusters, nextFull, work] = await Promise.all([
+  const [health, clusters, nextFull] = await Promise.all([
     admin.GetHealth({}),
     allClusters(),
     histories("", 1).then(soonestFull, () => undefined),
-    running.then(underWay, problem),
+    running.catch(() => undefined),
   ]);
-  const head = heading("Overview", { text: "How full the fleet is, and what is changing in it.", actions: newPlanAction() });
+  const work = await running.then((answers) => underWay(answers, health), problem);
+  const total = health.tenants?.total ?? 0;
+  const pace = total >= LARGE_FLEET && slowPace(Math.min(total * PAUSE_MS_PER_TENANT, MAX_PAUSE_MS));
+  const head = heading("Overview", { text: "How full the fleet is, and what is changing in it.", actions: [pace, newPlanAction()] });
   if (clusters.length === 0)
     return [head, h("div.card", empty("The fleet has no clusters", "`roadstead join NAME` adds a Kubernetes cluster."))];
   const fullest = clusters.reduce((a, b) => (fillOf(b) > fillOf(a) ? b : a));
@@ -70,7 +76,7 @@ export async function overviewView(route) {
     urgent.length > 0 && lists,
     tiles([
       ["Clusters", number(clusters.length), `${number(open)} open for new tenants`],
-      ["Tenants", number(health.tenants?.total ?? 0), pending > 0 ? waiting : "none waiting for room"],
+      ["Tenants", number(total), pending > 0 ? waiting : "none waiting for room"],
       ["Fullest cluster", percent(fillOf(fullest)), link("clusters", fullest.name)],
       [
         "Next to be full",
@@ -81,11 +87,20 @@ export async function overviewView(route) {
     h(
       "div.columns.wide-left",
       card(`Peaks of the fullest cluster, ${fullest.name}`, peaks, periodFilter()),
-      card("Fill by resource", fillByResource(clusters)),
+      card("Fill by resource", [fillByResource(clusters), doubleCount(health)]),
     ),
     card("Clusters by pool", fleetMap(clusters), mapLegend()),
     urgent.length === 0 && lists,
   ];
+}
+
+/**
+ * Explains why the fleet has more places taken than tenants.
+ * @param {T.GetHealthResponse} health
+ */
+function doubleCount({ migrations }) {
+  const begun = (migrations?.total ?? 0) - (migrations?.states.Queued ?? 0);
+  return begun > 0 && h("p.body.quiet", `Includes ${count(begun, "place")} held for moves.`);
 }
 
 /** @param {T.FillHistory[]} all */
@@ -109,11 +124,11 @@ function fleetMap(clusters) {
   };
   const pools = [...Map.groupBy(clusters, ({ spec }) => spec?.pool ?? "")].sort(([, a], [, b]) => b.length - a.length);
   const group = (/** @type {[string, T.Cluster[]]} */ [pool, members]) => {
-    const tenants = sum(members.map(({ status }) => status?.tenants ?? 0));
+    const places = sum(members.map(({ status }) => status?.tenants ?? 0));
     const name = h("a.name", { href: address("clusters", "", { pool }) }, pool);
     return h(
       "div",
-      h("p", name, h("span.quiet", ` · ${count(tenants, "tenant")}`)),
+      h("p", name, h("span.quiet", ` · ${count(places, "place")} taken`)),
       h(`div.gauges.${isDense ? "dense" : "named"}`, members.map(gauge)),
     );
   };
@@ -144,9 +159,8 @@ async function concernsOf(finding, running) {
     if (details.length > 0) return details;
   }
   const section = SECTIONS.find(([start]) => reason.startsWith(`REASON_${start}`))?.[1];
-  const named = objects.slice(0, MAX_TROUBLED).map((name, index) => [index > 0 && ", ", section ? link(section, name) : name]);
-  const more = finding.count > named.length && ` and ${number(finding.count - named.length)} more`;
-  const subject = reason === "REASON_CAPACITY" ? h("a.name", { href: address("capacity") }, "Capacity") : [named, more];
+  const subject =
+    reason === "REASON_CAPACITY" ? h("a.name", { href: address("capacity") }, "Capacity") : links(section, objects, finding.count);
   return [{ tone: GRAVE.includes(reason) ? "bad" : "warn", subject, text: `${capitalised(finding.message)}. Next: \`${finding.next}\`` }];
 }
 
@@ -183,16 +197,12 @@ function backupConcerns({ withoutBackup, withLiveBackup }) {
  * @returns {Promise<Concern[]>}
  */
 async function tenantConcerns(finding) {
-  const list = (/** @type {string} */ kinds) => placement.ListTenants({ filter: `trouble = ${kinds}`, pageSize: MAX_TROUBLED });
-  const pages = await Promise.all([list("VolumeLost,SecretLost,Blocked"), list("HeldBack,Waits,Warning")]);
   /** @type {Concern[]} */
-  const all = pages
-    .flatMap(({ tenants }) => tenants)
-    .flatMap(({ name, status }) => {
-      if (!status?.trouble) return [];
-      const text = `${label(status.trouble.kind, "KIND_")}: ${status.trouble.why}`;
-      return [{ tone: toneOfTrouble(status.trouble), subject: link("tenants", name), text }];
-    });
+  const all = (await troubledTenants([], MAX_TROUBLED)).tenants.flatMap(({ name, status }) => {
+    if (!status?.trouble) return [];
+    const text = `${label(status.trouble.kind, "KIND_")}: ${status.trouble.why}`;
+    return [{ tone: toneOfTrouble(status.trouble), subject: link("tenants", name), text }];
+  });
   if (finding.count <= MAX_TROUBLED) return all;
   const subject = h("a.name", { href: address("tenants", "", { trouble: "true" }) }, `${count(finding.count, "tenant")} in trouble`);
   const named = all.slice(0, MAX_TROUBLED - 1);
@@ -202,7 +212,7 @@ async function tenantConcerns(finding) {
 /** @typedef {Awaited<ReturnType<typeof readWork>>} Work */
 
 function readWork() {
-  return Promise.all([plans.ListPlans({}), rollouts.ListRollouts({}), migrations.ListMigrations({ pageSize: MAX_COUNTED })]);
+  return Promise.all([plans.ListPlans({}), rollouts.ListRollouts({}), migrations.ListMigrations({ pageSize: MAX_MIGRATIONS })]);
 }
 
 /**
@@ -233,12 +243,17 @@ function attention(all) {
   return shortList(all.map(({ tone, subject, text }) => h("li", h(`span.swatch.${tone}`), h("div", subject, h("p.quiet", prose(text))))));
 }
 
-/** @param {Work} work */
-function underWay([planned, rolling, moving]) {
+/**
+ * @param {Work} work
+ * @param {T.GetHealthResponse} health
+ */
+function underWay([planned, rolling], { migrations: moves }) {
   const row = (/** @type {T.Content[]} */ ...[name, state, bar]) => h("li", h("div", name), h("div.small-bar", bar), state);
-  const moves = `${moving.nextPageToken && "More than "}${count(moving.migrations.length, "migration")}`;
+  const stages = h("p.quiet", moveCounts(Object.entries(moves?.states ?? {})));
   const items = [
-    ...(moving.migrations.length > 0 ? [row(h("a.name", { href: address("migrations") }, moves), badge("In progress", "busy"))] : []),
+    ...(moves?.total
+      ? [row([h("a.name", { href: address("migrations") }, count(moves.total, "migration")), stages], badge("In progress", "busy"))]
+      : []),
     ...planned.plans.filter(isActive).map((plan) => row(link("plans", plan.name), planBadge(plan), progress(planShares(plan)))),
     ...rolling.rollouts
       .filter(isOpen)

@@ -1,40 +1,49 @@
-// One tenant: why it is where it is, its migration, its history, and what an operator can do with it.
+// One tenant. The page leads with what support needs: whether the tenant answers, its links, its trouble, its logs and its recent changes.
 
 /** @import * as T from "../types.js" */
 import { hasStatus, migrations, placement, present, seesFleet } from "../api.js";
-import { ask, perform, typedName } from "../dialog.js";
 import { h } from "../dom.js";
 import { LIMITS } from "../fill.js";
-import { amount, bytes, capitalised, count, label, number, percent } from "../format.js";
-import { action, card, facts, heading, link, notice, problem, time } from "../parts.js";
-import { address } from "../route.js";
+import { amount, bytes, capitalised, label, number } from "../format.js";
+import { inBackground, untilChanged } from "../pace.js";
+import { action, card, facts, heading, link, problem, prose, time } from "../parts.js";
+import { address, addressWith } from "../route.js";
+import { instances } from "../services.js";
 import { table } from "../table.js";
+import { gitNamespace, isDeleted, stopActions, wakeAction } from "./changes.js";
+import { availability, remedyOf } from "./condition.js";
+import { logCard } from "./logs.js";
 import { migrationCard, moveTenant } from "./migrations.js";
-import { clusterOf, isAsleep, isHibernated, tenantBadges, toneOfTrouble } from "./tenants.js";
+import { placementCard } from "./placement.js";
+import { backupCard } from "./restore.js";
+import { clusterOf, isHibernated, tenantBadges } from "./tenants.js";
 
-/** A full cluster has this value in the score term `share`. */
-const FULL_SHARE = 62_500;
+/** How long a tenant's addresses are shown before its agent is asked again. */
+const ADDRESSES_LIFE_MS = 30_000;
+/** The events that are shown until the user asks for all. */
+const RECENT_EVENTS = 6;
 
 /** @type {T.View} */
-export async function tenantView({ name }) {
+export async function tenantView({ name, query }) {
   const [explained, history, migration] = await Promise.all([
     placement.ExplainTenant({ name }),
-    seesFleet() && placement.ListTenantEvents({ name }).then(eventTable, problem),
+    placement.ListTenantEvents({ name }).then(({ events }) => historyCard(events, query.has("events")), problem),
     seesFleet() ? migrationOf(name) : undefined,
   ]);
   const tenant = present(explained.tenant);
   const [spec, status] = [present(tenant.spec), present(tenant.status)];
   const isMoving = !!migration && migration.stage !== "MIGRATION_STAGE_SOAK";
+  const remedy = remedyOf(tenant);
   const text = [`${spec.class}@${spec.version} of `, h("a", { href: address("tenants", "", { owner: spec.owner }) }, spec.owner)];
+  const waits = status.phase === "PHASE_PENDING";
   return [
-    heading(name, { badges: tenantBadges(tenant), text, actions: actions(tenant, isMoving) }),
-    h("div.notices", status.trouble && notice(toneOfTrouble(status.trouble), status.trouble.why), migration && migrationCard(migration)),
-    h(
-      "div.columns.wide-left",
-      card(status.binding ? "Why it is here" : "Why it waits", reasons(explained)),
-      card("Details", details(tenant)),
-    ),
-    history && card("History", history),
+    heading(name, { badges: tenantBadges(tenant), text, actions: [actions(tenant, isMoving, remedy.replaces), remedy.button] }),
+    statusCard(tenant, remedy.advice),
+    // The cards below keep their positions, and with them the focus, when these cards come and go.
+    h("div.notices", migration && migrationCard(migration), waits && placementCard(explained)),
+    h("div.notices", !!status.binding && !isDeleted(tenant) && logCard(tenant, query)),
+    h("div.columns", history, backupCard(tenant, query.has("backups"), remedy.replaces)),
+    h(`div.${waits ? "notices" : "columns"}`, !waits && placementCard(explained), card("Details", details(tenant))),
   ];
 }
 
@@ -48,68 +57,63 @@ async function migrationOf(name) {
   }
 }
 
-/** @param {T.ExplainTenantResponse} explained */
-function reasons({ keptReason, now }) {
-  const { wouldBind, candidates, candidateCount, refusals, summary } = present(now);
-  const today = wouldBind
-    ? ["A new tenant like this one would go to ", clusterOf(wouldBind), `; it fits in ${count(candidateCount, "cluster")}.`]
-    : summary;
-  const fitting = table(
-    [
-      { title: "Rank", cell: ({ rank }) => rank },
-      { title: "Cluster that fits", cell: ({ cluster }) => link("clusters", cluster) },
-      { title: "Compared by", look: "text", cell: ({ terms, warnings }) => [...terms.flatMap(termInWords), ...warnings].join(", ") },
-    ],
-    candidates,
-    ({ cluster }) => cluster,
-  );
-  const refusing = table(
-    [
-      { title: "Refused by", cell: (refusal) => count(refusal.count, "cluster") },
-      { title: "Cause", cell: ({ cause }) => label(cause, "") },
-      { title: "Closest cluster", look: "text", cell: ({ message }) => message },
-    ],
-    refusals,
-    ({ cause }) => cause,
-  );
-  return [
-    facts([
-      ["Decision", capitalised(keptReason)],
-      ["Today", today !== keptReason && today],
-    ]),
-    candidates.length > 0 && fitting,
-    refusals.length > 0 && refusing,
+/**
+ * @param {T.Tenant} tenant
+ * @param {string | undefined} advice
+ */
+function statusCard(tenant, advice) {
+  const [tone, verdict, cause] = availability(tenant);
+  const [trouble, namespace] = [tenant.status?.trouble, gitNamespace(tenant)];
+  const wrong = trouble && [
+    h("strong", label(trouble.kind, "KIND_")),
+    ": ",
+    prose(trouble.why),
+    h("p.quiet", "Began ", time(trouble.since)),
   ];
+  return h(
+    "section.card",
+    { "aria-label": "Status", "data-key": "Status" },
+    h("header.verdict", h(`h2.${tone}`, h("span.swatch"), verdict), h("p.quiet", cause)),
+    facts([
+      ["Trouble", wrong],
+      ["What to do", advice && prose(advice)],
+      ["Links", !isDeleted(tenant) && addresses(tenant)],
+      ["Declared in Git", namespace && ["by an object in the namespace ", h("code", namespace), ". Make lasting changes there."]],
+    ]),
+  );
+}
+
+/** @param {T.Tenant} tenant */
+function addresses(tenant) {
+  const read = () => instances.GetAddresses({ name: tenant.name });
+  const { answer, error } = inBackground(`addresses/${tenant.uid}`, untilChanged(tenant, ADDRESSES_LIFE_MS), read);
+  if (!answer) return h("span.quiet", error instanceof Error ? prose(capitalised(error.message)) : "Reading…");
+  const port = (/** @type {T.OpenPort} */ { service, port, protocol, addresses, nodePort }) => {
+    const places = [...addresses, ...(nodePort ? [`node port ${nodePort}`] : [])].join(", ");
+    return h("p", `${service} ${port}/${protocol}`, !!places && `: ${places}`);
+  };
+  const all = [...answer.urls.map(outsideLink), ...answer.ports.map(port), ...answer.notes.map((note) => h("p.quiet", capitalised(note)))];
+  return all.length > 0 ? all : h("span.quiet", "It has no URL and no open port.");
 }
 
 /**
- * Describes a term of a cluster's score, unless the term has its normal value.
- * @param {T.ScoreTerm} term
+ * A URL comes from a cluster, so only HTTP becomes a link. A browser cannot open a wildcard.
+ * @param {string} url
  */
-function termInWords({ name, value }) {
-  const size = Math.abs(value);
-  switch (name) {
-    case "pool":
-      return [`pool rank ${size + 1}`];
-    case "share":
-      return [`${percent(size / FULL_SHARE)} full`];
-    case "node":
-      return value === 0 ? ["no node has room now"] : [];
-    case "taints":
-      return value === 0 ? [] : [`${count(size, "taint")} not tolerated`];
-    default:
-      return value === 0 ? [] : [`${name} ${value}`];
-  }
-}
+const outsideLink = (url) => h("p", /^https?:\/\/[^*]+$/.test(url) ? h("a", { href: url, target: "_blank", rel: "noreferrer" }, url) : url);
 
 /** @param {T.Tenant} tenant */
 function details({ spec, status, createTime }) {
   const total = status?.requests?.total;
   /** @type {[string, T.Content][]} */
   const requests = LIMITS.map(({ name, title, field }) => [title, total && field && total[field] > 0 && amount(name, total[field])]);
+  const labels = Object.entries(spec?.labels ?? {})
+    .map(([key, value]) => `${key}=${value}`)
+    .sort();
   return facts([
     ["Cluster", status?.binding && clusterOf(status.binding)],
     ["Hostnames", spec?.hostnames.join(", ")],
+    ["Labels", labels.length > 0 && labels.map((q) => h("p", h("a", { href: address("tenants", "", { q }) }, q)))],
     ["Deferred", status?.deferred.join(", ")],
     ...requests,
     ["Priority", !!spec?.priority && number(spec.priority)],
@@ -118,7 +122,6 @@ function details({ spec, status, createTime }) {
     ["Created", time(createTime)],
     [status?.sleep?.asleep ? "Fell asleep" : "Became awake", status?.sleep && time(status.sleep.since)],
     ["Began as", status?.spare?.taken && status.spare.firstName],
-    ["Newest backup", !!status?.backup && time(status.backup.newest?.time)],
     ["Old copies", !!status?.oldCopies.length && status.oldCopies.map(oldCopy)],
     ["Volumes deleted", !!status?.retainedUntil && time(status.retainedUntil)],
   ]);
@@ -130,74 +133,36 @@ function oldCopy({ cluster, storageBytes, keepUntil, deleting, note }) {
   return h("p", `${bytes(storageBytes)} in `, link("clusters", cluster), ", ", fate, !!note && `; ${note}`);
 }
 
-/** @param {T.ListTenantEventsResponse} answer */
-function eventTable({ events }) {
-  return table(
+/**
+ * @param {T.TenantEvent[]} events
+ * @param {boolean} showsAll
+ */
+function historyCard(events, showsAll) {
+  const list = table(
     [
-      { title: "When", cell: (event) => time(event.time) },
-      { title: "Event", cell: ({ kind }) => capitalised(kind.replaceAll("-", " ")) },
-      { title: "Message", look: "text", cell: ({ message }) => message },
-      { title: "By", cell: ({ principal }) => h("span.quiet", principal) },
+      { title: "Event", look: "text", cell: ({ kind, message }) => [capitalised(kind.replaceAll("-", " ")), h("p.quiet", prose(message))] },
+      { title: "By", cell: (event) => [event.principal, h("p.quiet", time(event.time))] },
     ],
-    events.toReversed(),
+    events.toReversed().slice(0, showsAll ? undefined : RECENT_EVENTS),
     ({ revision }) => String(revision?.index),
   );
+  const toggle = h("a", { href: addressWith({ events: showsAll ? "" : "all" }) }, showsAll ? "Show fewer" : `Show all ${events.length}`);
+  return card("Recent changes", list, events.length > RECENT_EVENTS && toggle);
 }
 
 /**
+ * The buttons beside the main button.
  * @param {T.Tenant} tenant
  * @param {boolean} isMoving
+ * @param {string | undefined} replaced
  */
-function actions(tenant, isMoving) {
-  const { name, spec, status } = tenant;
-  if (status?.purge || status?.phase === "PHASE_PURGING") return false;
-  if (status?.phase === "PHASE_RELEASING" || status?.phase === "PHASE_RETAINED") {
-    return action("Undelete", () => perform(() => placement.UndeleteTenant({ name }), `${name} is back.`), "primary");
-  }
+function actions(tenant, isMoving, replaced) {
+  const { name, status } = tenant;
+  if (isDeleted(tenant)) return false;
+  const canMove = !!status?.binding && !isMoving && status.trouble?.kind !== "KIND_VOLUME_LOST";
   return [
-    !spec?.deletionProtection && action("Delete…", () => remove(name), "danger"),
-    status?.sleep && !isHibernated(tenant) && sleepAction(tenant),
-    isHibernated(tenant)
-      ? action("Wake", () => perform(() => setDesired(name, "DESIRED_RUNNING"), `${name} is starting.`))
-      : action("Hibernate…", () => hibernate(name)),
-    status?.binding && !isMoving && action("Move…", () => moveTenant(name, status.binding?.cluster), "primary"),
+    stopActions(tenant),
+    isHibernated(tenant) && replaced !== "wake" && wakeAction(tenant, ""),
+    canMove && replaced !== "move" && action("Move…", () => moveTenant(name, status.binding?.cluster)),
   ];
-}
-
-/** @param {T.Tenant} tenant */
-function sleepAction(tenant) {
-  const { name } = tenant;
-  const order = (/** @type {T.SleepOrder} */ order) => () => placement.ControlSleep({ name, order });
-  return isAsleep(tenant)
-    ? action("Wake", () => perform(order("SLEEP_ORDER_WAKE"), `${name} is waking.`))
-    : action("Sleep", () => perform(order("SLEEP_ORDER_SLEEP"), `${name} falls asleep unless it is in use.`));
-}
-
-/**
- * @param {string} name
- * @param {T.Desired} desired
- */
-const setDesired = (name, desired) => placement.UpdateTenant({ name, spec: { desired }, updateMask: "desired" });
-
-/** @param {string} name */
-function hibernate(name) {
-  ask({
-    title: `Hibernate ${name}?`,
-    text: "The tenant stops and serves no requests. It keeps its place and its volumes.",
-    verb: "Hibernate",
-    isDangerous: true,
-    run: () => setDesired(name, "DESIRED_HIBERNATED").then(() => `${name} is stopping.`),
-  });
-}
-
-/** @param {string} name */
-function remove(name) {
-  ask({
-    title: `Delete ${name}?`,
-    text: "The tenant stops. Its volumes are kept for the retention time of its class, and are deleted then. Until then, you can undelete it.",
-    verb: "Delete",
-    isDangerous: true,
-    fields: () => typedName(name),
-    run: () => placement.ReleaseTenant({ name }).then(() => `${name} is deleted.`),
-  });
 }

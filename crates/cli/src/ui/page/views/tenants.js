@@ -2,12 +2,15 @@
 
 /** @import * as T from "../types.js" */
 /** @import { Column } from "../table.js" */
-import { hasStatus, placement, seesFleet } from "../api.js";
+import { placement } from "../api.js";
 import { h } from "../dom.js";
-import { label, NONE, number } from "../format.js";
-import { badge, empty, heading, link, problem, time } from "../parts.js";
+import { capitalised, label, NONE, number } from "../format.js";
+import { SCAN_PAUSE_MS, slowPace } from "../pace.js";
+import { badge, empty, heading, link, problem, prose, time } from "../parts.js";
 import { addressWith } from "../route.js";
-import { choiceFilter, PAGE_SIZE, pager, searchFilter, table } from "../table.js";
+import { findTenants, isRefusal, labelIn, quoted, SEARCH_TITLE } from "../search.js";
+import { choiceFilter, pager, searchFilter, table } from "../table.js";
+import { moveWord } from "./migrations.js";
 
 /** @type {Partial<Record<T.Phase, T.Tone>>} */
 const TONES = {
@@ -39,7 +42,7 @@ const STATES = { ASLEEP: "asleep = true", SPARE: "spare = true" };
 
 /** @type {Column<T.Tenant>[]} */
 const COLUMNS = [
-  { title: "Tenant", cell: ({ name }) => link("tenants", name) },
+  { title: "Tenant", cell: ({ name, spec }) => [link("tenants", name), h("p.quiet", firstHostname(spec?.hostnames ?? []))] },
   { title: "State", cell: tenantBadges },
   { title: "Owner", cell: ({ spec }) => spec?.owner },
   { title: "Class", cell: ({ spec }) => [spec?.class, h("span.quiet", `@${spec?.version}`)] },
@@ -49,14 +52,19 @@ const COLUMNS = [
 
 /** @type {T.View} */
 export async function tenantsView({ query }) {
+  // Older bookmarks have the search in the parameter `name`.
+  if (query.has("name")) location.replace(addressWith({ name: "", q: query.get("name") ?? "" }));
   /** @type {[string, string][]} */
   const phases = Object.keys(TONES).map((phase) => [phase.replace("PHASE_", ""), label(phase, "PHASE_")]);
   phases.push(...Object.keys(STATES).map((state) => /** @type {[string, string]} */ ([state, label(state, "")])));
   return [
-    heading("Tenants", { text: "Open a tenant to see why it is where it is." }),
+    heading("Tenants", {
+      text: "Open a tenant to see whether it answers, and what is wrong.",
+      actions: isScan(query) && slowPace(SCAN_PAUSE_MS),
+    }),
     h(
       "div.filters",
-      searchFilter("name", "Name begins with"),
+      searchFilter("q", SEARCH_TITLE),
       searchFilter("owner", "Owner"),
       searchFilter("class", "Class"),
       searchFilter("cluster", "Cluster"),
@@ -68,11 +76,24 @@ export async function tenantsView({ query }) {
 }
 
 /**
+ * Whether the service may read every tenant for this list. It has indexes of names, owners, hostnames and clusters.
+ * @param {URLSearchParams} query
+ */
+function isScan(query) {
+  const text = query.get("q");
+  if (query.get("owner") || query.get("cluster")) return false;
+  return (!!text && !!labelIn(text)) || ["class", "phase", "trouble"].some((field) => query.get(field));
+}
+
+/** @param {string[]} hostnames */
+const firstHostname = ([first, ...more]) => [first, more.length > 0 && ` and ${number(more.length)} more`];
+
+/**
  * Shows a refused filter below the filters, so that the user can correct it.
  * @param {unknown} error
  */
 function refusedFilter(error) {
-  if (hasStatus(error, 400) || hasStatus(error, 403)) return problem(error);
+  if (isRefusal(error)) return problem(error);
   throw error;
 }
 
@@ -82,39 +103,62 @@ function refusedFilter(error) {
  */
 async function page(query) {
   const earlier = query.get("after")?.split(",") ?? [];
-  const terms = filterTerms(query);
-  const filter = [...terms, ...earlier.slice(-1).map((name) => `name > ${quoted(name)}`)].join(" AND ");
-  const { tenants, nextPageToken } = await placement.ListTenants({ filter, pageSize: PAGE_SIZE });
+  const [text, terms] = [query.get("q")?.trim() ?? "", filterTerms(query)];
+  const { tenants, hasMore } = await findTenants(text, [...terms, ...earlier.slice(-1).map((name) => `name > ${quoted(name)}`)]);
   if (tenants.length === 0 && earlier.length === 0) {
-    if (terms.length > 0) return empty("No tenant matches", "Owner, class and cluster must match exactly.");
+    if (text || terms.length > 0)
+      return empty("No tenant matches", "The beginning of a name is enough. Everything else must match exactly.");
     return empty("There are no tenants", "`roadstead place NAME --owner OWNER --class CLASS@VERSION` creates one.");
   }
   const previous = earlier.length > 0 && addressWith({ after: earlier.slice(0, -1).join(",") });
-  const next = !!nextPageToken && addressWith({ after: [...earlier, tenants.at(-1)?.name].join(",") });
+  const next = hasMore && addressWith({ after: [...earlier, tenants.at(-1)?.name].join(",") });
   return [table(COLUMNS, tenants, ({ name }) => name), (previous || next) && pager(`Page ${number(earlier.length + 1)}`, previous, next)];
 }
 
 /** @param {URLSearchParams} query */
 function filterTerms(query) {
-  const exact = ["owner", "class", "cluster", "phase", "trouble"].filter((field) => query.get(field));
-  const prefix = query.get("name")?.toLowerCase().replaceAll("*", "");
+  const exact = ["owner", "cluster", "phase", "trouble"].filter((field) => query.get(field));
+  const [name, version] = query.get("class")?.split("@") ?? [];
   const term = (/** @type {string} */ field) => {
     const value = query.get(field) ?? "";
     return (field === "phase" && Object.hasOwn(STATES, value) && STATES[value]) || `${field} = ${quoted(value)}`;
   };
-  return [...exact.map(term), ...(prefix ? [`name : ${quoted(`${prefix}*`)}`] : [])];
+  return [...exact.map(term), ...(name ? [`class = ${quoted(name)}`] : []), ...(version ? [`version = ${quoted(version)}`] : [])];
 }
 
 /**
- * A value in a filter. No name contains a quotation mark, and the filter language cannot escape one.
- * @param {string} value
+ * Tenants with the messages of their troubles.
+ * @param {T.Tenant[]} tenants
  */
-const quoted = (value) => `"${value.replaceAll('"', "")}"`;
+export const troubleTable = (tenants) =>
+  table(
+    [
+      { title: "Tenant", cell: ({ name, spec }) => [link("tenants", name), h("p.quiet", spec?.owner)] },
+      { title: "State", cell: tenantBadges },
+      { title: "Trouble", look: "text", cell: ({ status }) => prose(capitalised(status?.trouble?.why ?? "")) },
+      { title: "Began", look: "number", cell: ({ status }) => time(status?.trouble?.since) },
+    ],
+    tenants,
+    ({ name }) => name,
+  );
+
+/**
+ * The first tenants in trouble, those that need an operator first.
+ * @param {string[]} terms Further terms of the filter.
+ * @param {number} most
+ */
+export async function troubledTenants(terms, most) {
+  const list = (/** @type {string} */ kinds) =>
+    placement.ListTenants({ filter: [`trouble = ${kinds}`, ...terms].join(" AND "), pageSize: most });
+  const pages = await Promise.all([list("VolumeLost,SecretLost,Blocked"), list("HeldBack,Waits,Warning")]);
+  const all = pages.flatMap(({ tenants }) => tenants);
+  return { tenants: all.slice(0, most), hasMore: all.length > most || pages.some(({ nextPageToken }) => nextPageToken) };
+}
 
 /** @param {T.Binding | undefined} binding */
 export function clusterOf(binding) {
   if (!binding) return NONE;
-  return [seesFleet() ? link("clusters", binding.cluster) : binding.cluster, h("span.quiet", ` shard ${binding.shard}`)];
+  return [link("clusters", binding.cluster), h("span.quiet", ` shard ${binding.shard}`)];
 }
 
 /** @param {T.Tenant} tenant */
@@ -144,7 +188,7 @@ export function tenantBadges(tenant) {
   return [
     badge(word, word === label(phase, "PHASE_") ? (TONES[phase] ?? "quiet") : "quiet"),
     status.spare && !status.spare.taken && badge("Spare", "quiet"),
-    status.move && badge(status.move.stage === "MIGRATION_STAGE_SOAK" ? "Moved" : "Moving", "busy"),
+    status.move && badge(moveWord(status.move.stage), "busy"),
     trouble && badge(label(trouble.kind, "KIND_"), toneOfTrouble(trouble)),
     status.misplaced && badge("Misplaced", "warn"),
     status.clusterSilent && badge("Cluster silent", "bad"),

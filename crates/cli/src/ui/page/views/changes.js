@@ -1,0 +1,104 @@
+// The buttons and dialogs that stop, wake and delete a tenant, and the warnings for a tenant that is declared in Git.
+
+/** @import * as T from "../types.js" */
+import { placement } from "../api.js";
+import { ask, perform, typedName } from "../dialog.js";
+import { tenantAction } from "../parts.js";
+import { isAsleep, isHibernated } from "./tenants.js";
+
+/** The bridge gives this label to its tenants. The value is the Kubernetes namespace of the tenant's object. */
+const BRIDGE_LABEL = "roadstead.dev/bridge";
+
+/**
+ * The namespace of the Kubernetes object that declares the tenant; absent if the tenant is not declared in Git.
+ * @param {T.Tenant} tenant
+ */
+export const gitNamespace = ({ spec }) => spec?.labels[BRIDGE_LABEL];
+
+/**
+ * The warning for a change of a tenant that is declared in Git; absent for other tenants.
+ * @param {T.Tenant} tenant
+ * @param {string} effect What the bridge will do.
+ */
+export function gitWarning(tenant, effect) {
+  const namespace = gitNamespace(tenant);
+  return namespace && `This tenant is declared in Git, by an object in the namespace \`${namespace}\`. ${effect}`;
+}
+
+const UNDOES_DESIRED = "If that object sets `desired`, the bridge will undo this change: change the object instead.";
+
+/** @param {T.Tenant} tenant */
+export const isDeleted = ({ status }) => ["PHASE_RELEASING", "PHASE_RETAINED", "PHASE_PURGING"].includes(status?.phase ?? "");
+
+/** @param {T.Tenant} tenant */
+export function undeleteAction({ name, status }) {
+  if (status?.purge || status?.phase === "PHASE_PURGING") return false;
+  return tenantAction("Undelete", () => perform(() => placement.UndeleteTenant({ name }), `${name} is back.`), "primary");
+}
+
+/**
+ * Ends a hibernation.
+ * @param {T.Tenant} tenant
+ * @param {"primary" | ""} look
+ */
+export function wakeAction(tenant, look) {
+  const { name } = tenant;
+  const [wake, done, warning] = [() => setDesired(name, "DESIRED_RUNNING"), `${name} is starting.`, gitWarning(tenant, UNDOES_DESIRED)];
+  if (!warning) return tenantAction("Wake", () => perform(wake, done), look);
+  const question = { title: `Wake ${name}?`, text: "The tenant starts.", warning, verb: "Wake", run: () => wake().then(() => done) };
+  return tenantAction("Wake…", () => ask(question), look);
+}
+
+/**
+ * The buttons that delete or stop a tenant, and the button for its sleep.
+ * @param {T.Tenant} tenant
+ */
+export function stopActions(tenant) {
+  const isStopped = isHibernated(tenant) || tenant.status?.trouble?.kind === "KIND_VOLUME_LOST";
+  return [
+    !tenant.spec?.deletionProtection && tenantAction("Delete…", () => remove(tenant), "danger"),
+    !isStopped && [tenant.status?.sleep && sleepAction(tenant), tenantAction("Hibernate…", () => hibernate(tenant))],
+  ];
+}
+
+/** @param {T.Tenant} tenant */
+function sleepAction(tenant) {
+  const { name } = tenant;
+  const order = (/** @type {T.SleepOrder} */ order) => () => placement.ControlSleep({ name, order });
+  return isAsleep(tenant)
+    ? tenantAction("Wake", () => perform(order("SLEEP_ORDER_WAKE"), `${name} is waking.`))
+    : tenantAction("Sleep", () => perform(order("SLEEP_ORDER_SLEEP"), `${name} falls asleep unless it is in use.`));
+}
+
+/**
+ * @param {string} name
+ * @param {T.Desired} desired
+ */
+const setDesired = (name, desired) => placement.UpdateTenant({ name, spec: { desired }, updateMask: "desired" });
+
+/** @param {T.Tenant} tenant */
+function hibernate(tenant) {
+  const { name } = tenant;
+  ask({
+    title: `Hibernate ${name}?`,
+    text: "The tenant stops and serves no requests. It keeps its place and its volumes.",
+    warning: gitWarning(tenant, UNDOES_DESIRED),
+    verb: "Hibernate",
+    isDangerous: true,
+    run: () => setDesired(name, "DESIRED_HIBERNATED").then(() => `${name} is stopping.`),
+  });
+}
+
+/** @param {T.Tenant} tenant */
+function remove(tenant) {
+  const { name } = tenant;
+  ask({
+    title: `Delete ${name}?`,
+    text: "The tenant stops. Its volumes are kept for the retention time of its class, and are deleted then. Until then, you can undelete it.",
+    warning: gitWarning(tenant, "The bridge will undo this change: delete the tenant in Git instead."),
+    verb: "Delete",
+    isDangerous: true,
+    fields: () => typedName(name),
+    run: () => placement.ReleaseTenant({ name }).then(() => `${name} is deleted.`),
+  });
+}
