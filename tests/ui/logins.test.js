@@ -69,7 +69,7 @@ before(async () => {
   [browser] = await Promise.all([launch(), fleet.start(), provider.listen()]);
   await writeFile(join(fleet.folder, "settings.yaml"), "{apiVersion: v1, kind: ConfigMap, metadata: {name: settings}}");
   const tenants = ["acme", "bolt"].map((owner) => documentOf("Tenant", `${owner}-store`, { owner, class: "store@1.0.0" }));
-  await fleet.apply([application("store", "1.0.0", 1, 1), ...tenants]);
+  await fleet.apply([application("store", "1.0.0", 8, 24), ...tenants]);
   provider.register("http://127.0.0.1");
   await writeLogins();
   await Promise.all([startPortal(), startPortal()]);
@@ -285,7 +285,11 @@ test("a program's JWT is a bearer token, and each wrong claim is named", async (
 
 test("a program logs in with its JWT, but replaces no admin's context, and keeps at most 32 logins", async () => {
   assert.match(await logInWithJwt(provider.jwt()), /logged in as ci\/repo:acme\/tenants \(client for acme\)/);
-  await laptop.run("place", "acme-second", "--owner", "acme", "--class", "store@1.0.0");
+  await writeFile(
+    join(laptop.folder, "tenant.yaml"),
+    JSON.stringify(documentOf("Tenant", "acme-second", { owner: "acme", class: "store@1.0.0" })),
+  );
+  await laptop.run("apply", "-f", join(laptop.folder, "tenant.yaml"));
   assert.match(await fleet.run("events", "acme-second"), /client:login.ci\/repo:acme\/tenants/);
   const admin = (await fleet.run("config", "current-context")).trim();
   await assert.rejects(fleet.run("login", url, "--context", admin), { code: 4 });
