@@ -26,7 +26,6 @@ const FILES: &[(&str, &str)] = page_files![
     "roles.js",
     "route.js",
     "search.js",
-    "services.js",
     "table.js",
     "views/backups.js",
     "views/capacity.js",

@@ -106,6 +106,12 @@ function service(name) {
 
 /** @type {T.Calls<T.AdminService>} */
 export const admin = service("AdminService");
+/** @type {T.Calls<T.BackupService>} */
+export const backups = service("BackupService");
+/** @type {T.Calls<T.InstanceService>} */
+export const instances = service("InstanceService");
+/** @type {T.Calls<T.UsageService>} */
+export const usage = service("UsageService");
 /** @type {T.Calls<T.FleetService>} */
 export const fleet = service("FleetService");
 /** @type {T.Calls<T.PlacementService>} */

@@ -1,6 +1,6 @@
 // Signs in, shows the view that the address names, and keeps it current.
 //
-// In reading order: `api.js` (calls), `dom.js` (elements), `route.js` (the address), `services.js`, `roles.js`, `pace.js` (costly reads),
+// In reading order: `api.js` (calls), `dom.js` (elements), `route.js` (the address), `roles.js`, `pace.js` (costly reads),
 // `format.js`, `parts.js`, `table.js`, `dialog.js`, `chart.js`, `fill.js` and `search.js` (what views are made of), `views/` (the pages and
 // their cards), `frame.js` (what surrounds a view).
 

@@ -1,13 +1,12 @@
 // The backups of the whole fleet: the tenants at risk, and the stores.
 
 /** @import * as T from "../types.js" */
-import { placement } from "../api.js";
+import { backups, placement } from "../api.js";
 import { h } from "../dom.js";
 import { duration, NONE, number } from "../format.js";
 import { SCAN_PAUSE_MS, slowPace } from "../pace.js";
 import { badge, card, empty, heading, link, links, tiles, time } from "../parts.js";
 import { address } from "../route.js";
-import { backups } from "../services.js";
 import { PAGE_SIZE, pagedTable } from "../table.js";
 import { troubleTable } from "./tenants.js";
 

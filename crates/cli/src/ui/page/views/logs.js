@@ -1,14 +1,13 @@
 // The pods of one tenant, and the end of their logs. The tenant's agent answers both.
 
 /** @import * as T from "../types.js" */
-import { hasStatus } from "../api.js";
+import { hasStatus, instances } from "../api.js";
 import { h } from "../dom.js";
 import { NONE } from "../format.js";
 import { forgetReads, inBackground, untilChanged } from "../pace.js";
 import { badge, card, empty, notice, whenRead } from "../parts.js";
 import { mayManageTenants } from "../roles.js";
 import { addressWith, refresh } from "../route.js";
-import { instances } from "../services.js";
 import { choiceFilter, pagedTable } from "../table.js";
 
 const TITLE = "Pods and logs";

@@ -1,14 +1,13 @@
 // The backups of one tenant: their card, and the dialog that restores one.
 
 /** @import * as T from "../types.js" */
-import { present } from "../api.js";
+import { backups, present } from "../api.js";
 import { ask, perform, select, typedName } from "../dialog.js";
 import { h } from "../dom.js";
 import { bytes, label, relative } from "../format.js";
 import { inBackground } from "../pace.js";
 import { action, card, empty, facts, notice, tenantAction, time, whenRead } from "../parts.js";
 import { addressWith } from "../route.js";
-import { backups } from "../services.js";
 import { pagedTable } from "../table.js";
 import { gitWarning, isDeleted } from "./changes.js";
 

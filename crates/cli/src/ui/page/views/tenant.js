@@ -1,14 +1,13 @@
 // One tenant. The page leads with what support needs: whether the tenant answers, its links, its trouble, its logs and its recent changes.
 
 /** @import * as T from "../types.js" */
-import { hasStatus, migrations, placement, present, seesFleet } from "../api.js";
+import { hasStatus, instances, migrations, placement, present, seesFleet } from "../api.js";
 import { h } from "../dom.js";
 import { LIMITS } from "../fill.js";
 import { amount, bytes, capitalised, label, number } from "../format.js";
 import { inBackground, untilChanged } from "../pace.js";
 import { action, card, facts, heading, link, problem, prose, time } from "../parts.js";
 import { address, addressWith } from "../route.js";
-import { instances } from "../services.js";
 import { table } from "../table.js";
 import { gitNamespace, isDeleted, stopActions, wakeAction } from "./changes.js";
 import { availability, remedyOf } from "./condition.js";

@@ -2,13 +2,13 @@
 
 /** @import * as T from "../types.js" */
 /** @import { Column } from "../table.js" */
+import { usage } from "../api.js";
 import { h } from "../dom.js";
 import { count, duration, number, sum } from "../format.js";
 import { SCAN_PAUSE_MS, slowPace } from "../pace.js";
 import { empty, heading, link, notice, problem, tiles } from "../parts.js";
 import { addressWith } from "../route.js";
 import { isRefusal } from "../search.js";
-import { usage } from "../services.js";
 import { choiceFilter, pagedTable, searchFilter } from "../table.js";
 
 /** The most tenants that the page reads. */
