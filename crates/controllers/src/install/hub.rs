@@ -5,7 +5,7 @@ use kube::api::{Api, ApiResource, DeleteParams, DynamicObject, GroupVersionKind,
 use roadstead_client::ErrorKind;
 use serde_json::{Value, json};
 
-use super::manifests::{NAME, PKI_SECRET, RECORD, REPLICAS};
+use super::manifests::{BRIDGE, NAME, PKI_SECRET, RECORD, REPLICAS};
 use super::record::{Record, Settings};
 use crate::error::Error;
 use crate::join::cluster::KubeCluster;
@@ -60,6 +60,12 @@ impl Hub<'_> {
     pub async fn delete(&self, kind: Kind<'_>, name: &str) -> Result<(), Error> {
         let deleted = self.api(kind).delete(name, &DeleteParams::foreground()).await;
         deleted.map(drop).map_err(|error| failed(&format!("delete {}/{name}", kind.1), &error))
+    }
+
+    /// Whether objects of the bridge may exist. Its account is created first and deleted last, and reading it needs no right outside of the
+    /// namespace.
+    pub async fn has_bridge(&self) -> Result<bool, Error> {
+        Ok(self.read(("v1", "ServiceAccount"), BRIDGE).await?.is_some())
     }
 
     /// The last error in the end of a pod's log, for people.

@@ -322,8 +322,8 @@ async fn bridge_objects(hub: &Hub<'_>, record: &Record) -> Result<(Vec<Value>, V
     if !record.settings.bridge.is_empty() {
         return Ok((objects, Vec::new()));
     }
-    let mut existing = Vec::new();
-    for (kind, name) in objects.iter().rev().map(identity) {
+    let (mut existing, has_bridge) = (Vec::new(), hub.has_bridge().await?);
+    for (kind, name) in objects.iter().rev().filter(|_| has_bridge).map(identity) {
         existing.extend(hub.read(kind, name).await?);
     }
     Ok((Vec::new(), existing))

@@ -42,8 +42,9 @@ impl Uninstall {
             return Err(failure.hint("check --kube-context; `helm uninstall` removes a service that Helm has installed"));
         };
         report.text(&format!("In the cluster `{}`:\n", self.steps.context_name()));
+        let bridge = if hub.has_bridge().await? { manifests::bridge(&record) } else { Vec::new() };
         let (objects, claims) = (
-            [manifests::replicas(&record), manifests::others(&record), manifests::backup(&record), manifests::bridge(&record)].concat(),
+            [manifests::replicas(&record), manifests::others(&record), manifests::backup(&record), bridge].concat(),
             Vec::from_iter(claims()),
         );
         // The record goes last, so that an interrupted run can be repeated.
