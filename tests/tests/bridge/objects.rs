@@ -62,7 +62,7 @@ async fn mistakes_are_shown_and_create_nothing(world: &Bridged) -> Result<()> {
     let cases = [
         (with("misspelt", "hostname", json!(["a.example"])), "Invalid", "did you mean `hostnames`"),
         (with("no-class", "class", json!("blog")), "Refused", "blog"),
-        (with("bad-values", "values", json!({"colour": 1})), "Refused", "colour"),
+        (with("bad-values", "values", json!({"note": 1})), "Refused", "note"),
         (with("thief", "hostnames", json!(["taken.example"])), "Refused", "belongs to another owner"),
         (object(TEAM, "foreign", "globex"), "OwnerNotAllowed", "team=globex"),
         (object("default", "unbound", "acme"), "OwnerNotAllowed", "default=acme"),
