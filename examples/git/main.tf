@@ -21,6 +21,7 @@ resource "kubernetes_manifest" "anvils" {
     }
   }
 
+  # After a change of the spec, this wait may see the condition of the earlier spec. `kubectl wait` does not.
   wait {
     condition {
       type   = "Ready"
