@@ -26,7 +26,9 @@ async fn a_cluster_joins_and_its_agent_has_all_permissions_that_tenants_need() -
     })
     .await?;
     let wanted = ready.join(&["--dry-run", "--image", "another"])?;
-    ensure!(wanted.contains("deployment/roadstead-agent configured (dry run)") && words(&wanted, "unchanged") == count - 1, "{wanted}");
+    // The binding records the settings.
+    let is_configured = |kind: &&str| wanted.contains(&format!("{kind}/roadstead-agent configured (dry run)"));
+    ensure!(["deployment", "clusterrolebinding"].iter().all(is_configured) && words(&wanted, "unchanged") == count - 2, "{wanted}");
     let uid = get(&ready.admin, "/api/v1/namespaces/kube-system").await?["metadata"]["uid"].clone();
     ensure!(first.contains(uid.as_str().context("a cluster has no UID")?), "{first}");
     for policy in [AGENT, "roadstead-agent-kinds"] {

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::admission;
 use super::cluster::KubeCluster;
-use super::names::AGENT;
+use super::names::{AGENT, IMAGE};
 use super::needs::KnownClasses;
 use super::references::references;
 use super::rights::{UnneededRules, about};
@@ -40,7 +40,8 @@ pub async fn read(kube: &KubeCluster) -> Result<Option<AgentSettings>, Error> {
 
 /// Records the settings in the manifests of an agent, for [`recorded`]. A Secret is left out, because it is deleted with the namespace.
 pub fn record(manifests: &mut [Value], settings: &AgentSettings) {
-    let flags = AgentSettings { certificate_secret: None, ..settings.clone() }.flags();
+    let image = Some(settings.image.as_deref().unwrap_or(IMAGE).to_owned());
+    let flags = AgentSettings { certificate_secret: None, image, ..settings.clone() }.flags();
     let words = json!(Vec::from_iter(settings.cluster.iter().chain(&flags))).to_string();
     for binding in manifests.iter_mut().filter(|it| it["kind"] == RECORD_KIND && it["metadata"]["name"] == AGENT) {
         binding["metadata"]["annotations"][RECORD] = json!(words);
