@@ -70,7 +70,8 @@ async fn create(
     })?;
     let (access, now, digest) = (&call.access, wall_time(), Digest(token_digest(&secret)));
     let by = token_caller(access)?;
-    if access.caller().name.starts_with(LOGIN_PREFIX) {
+    let caller = access.caller();
+    if caller.login.is_some() || caller.through_portal && caller.name.starts_with(LOGIN_PREFIX) {
         let message = "a login cannot create tokens, because they would outlast it; use a certificate of `roadstead pki`, or a token";
         return Err(access.denied("ROLE_NOT_ALLOWED", message.to_owned()));
     }
