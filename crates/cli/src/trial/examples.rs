@@ -5,8 +5,12 @@ use std::path::Path;
 use crate::failure::Failure;
 
 /// Path of each file below `examples/`, and the file's content.
-const FILES: [(&str, &str); 38] = [
+const FILES: [(&str, &str); 42] = [
     ("README.md", include_str!("../../../../examples/README.md")),
+    ("git/tenants/anvils.yaml", include_str!("../../../../examples/git/tenants/anvils.yaml")),
+    ("git/flux.yaml", include_str!("../../../../examples/git/flux.yaml")),
+    ("git/argo-cd.yaml", include_str!("../../../../examples/git/argo-cd.yaml")),
+    ("git/main.tf", include_str!("../../../../examples/git/main.tf")),
     ("policy.yaml", include_str!("../../../../examples/policy.yaml")),
     ("pools.yaml", include_str!("../../../../examples/pools.yaml")),
     ("classes.yaml", include_str!("../../../../examples/classes.yaml")),
