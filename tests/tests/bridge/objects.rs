@@ -1,6 +1,7 @@
 //! Tests what an object does to its tenant, and what it shows.
 
 use anyhow::Context;
+use roadstead_controllers::bridge::object::mark_of;
 use roadstead_tests::bridged::{SHOPS, TEAM, object};
 use rustix::process::Signal;
 
@@ -88,8 +89,8 @@ async fn an_exported_tenant_is_taken_over_unchanged(world: &Bridged) -> Result<(
     ensure!(message(&world.until_reason(SHOPS, "old", "NameInUse").await?).contains("take-over"));
     let file = world.write("old.yaml", &world.roadstead("export tenants --namespace shops --owner initech")?)?;
     world.kubectl(&format!("apply -f {file}"))?;
-    world.until_reason(SHOPS, "old", "Running").await?;
-    let (after, mut expected) = (world.tenant("old").await?, before.spec.unwrap_or_default());
+    // Only a real agent can confirm a change, so the test of `install` waits until such an object is ready.
+    let (after, mut expected) = (until_tenant(world, "old", |it| mark_of(it).is_some()).await?, before.spec.unwrap_or_default());
     expected.labels.insert("roadstead.dev/bridge".to_owned(), SHOPS.to_owned());
     ensure!(after.uid == before.uid && after.spec == Some(expected), "{after:?}");
     Ok(())
