@@ -1,3 +1,3 @@
 module roadstead.dev/tools/guest
 
-go 1.24.0
+go 1.27.0

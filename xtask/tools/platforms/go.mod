@@ -1,6 +1,6 @@
 module roadstead.dev/tools/platforms
 
-go 1.26.1
+go 1.27.0
 
 require (
 	github.com/fluxcd/cli-utils v1.3.0
