@@ -21,6 +21,7 @@ pub const GREETING: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0
 ///
 /// # Errors
 /// If the credentials cannot be used.
+#[expect(deprecated, reason = "ring is the only TLS provider: see deny.toml")]
 pub fn config(credentials: &Credentials) -> Result<Arc<ClientConfig>> {
     let mut roots = RootCertStore::empty();
     for authority in CertificateDer::pem_slice_iter(credentials.authorities.as_bytes()) {

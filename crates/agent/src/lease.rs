@@ -163,7 +163,7 @@ impl Election {
 }
 
 fn now() -> MicroTime {
-    MicroTime(jiff::Timestamp::now())
+    MicroTime(k8s_openapi::jiff::Timestamp::now())
 }
 
 #[cfg(test)]

@@ -25,6 +25,7 @@ fn roots(bundle: &Path) -> Arc<RootCertStore> {
 }
 
 /// Verifies a client's certificate in the same way as a replica, with the revocation lists.
+#[expect(deprecated, reason = "ring is the only TLS provider: see deny.toml")]
 fn client_is_accepted(files: &Files) -> Result<(), rustls::Error> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let lists: Vec<_> = CertificateRevocationListDer::pem_file_iter(&files.crl).expect("file").collect::<Result<_, _>>().expect("PEM");
@@ -34,6 +35,7 @@ fn client_is_accepted(files: &Files) -> Result<(), rustls::Error> {
     verifier.verify_client_cert(&chain[0], &chain[1..], UnixTime::now()).map(|_| ())
 }
 
+#[expect(deprecated, reason = "ring is the only TLS provider: see deny.toml")]
 fn key_belongs(files: &Files) -> bool {
     let key = PrivateKeyDer::from_pem_file(&files.key).expect("key");
     let provider = rustls::crypto::ring::default_provider();
@@ -57,6 +59,7 @@ fn certificates_of_every_role_are_accepted() {
 }
 
 #[test]
+#[expect(deprecated, reason = "ring is the only TLS provider: see deny.toml")]
 fn only_replicas_can_act_as_servers() {
     let folder = tempfile::tempdir().expect("folder");
     let mut store = Store::init(folder.path()).expect("init");
@@ -164,6 +167,7 @@ fn certificates_of_a_portals_issuer_work_for_clients_only() {
     check_issuer(&Subject::portal("r1"));
 }
 
+#[expect(deprecated, reason = "ring is the only TLS provider: see deny.toml")]
 fn check_issuer(subject: &Subject) {
     let folder = tempfile::tempdir().expect("folder");
     let mut store = Store::init(folder.path()).expect("init");

@@ -134,7 +134,7 @@ impl MemberChange {
         let mut change = ConfChange::default();
         let (kind, id) = match self {
             Self::AddLearner { id, info } => {
-                let context = postcard::to_allocvec(info).expect("two strings can always be encoded");
+                let context = postcard::to_vec(info).expect("two strings can always be encoded");
                 change.context = context.into();
                 (ConfChangeType::AddLearnerNode, id)
             }

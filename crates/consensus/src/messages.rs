@@ -111,7 +111,7 @@ pub(crate) fn offer(info: &SnapshotInfo) -> Snapshot {
     metadata.index = info.index;
     metadata.term = info.term;
     metadata.set_conf_state(info.membership.conf_state());
-    snapshot.data = postcard::to_allocvec(&info.membership).expect("maps of strings can always be encoded").into();
+    snapshot.data = postcard::to_vec(&info.membership).expect("maps of strings can always be encoded").into();
     snapshot
 }
 

@@ -81,7 +81,7 @@ fn proxy_of(kubeconfig: &Kubeconfig, context: Option<&str>, server: &Uri, variab
     };
     let applies = |proxy: &String| {
         let direct = format!("{LOOPBACK},{}", variable("NO_PROXY").unwrap_or_default());
-        Matcher::builder().all(proxy.as_str()).no(direct).build().intercept(server).is_some()
+        Matcher::builder().all(proxy.as_str()).no(direct).build_lossy().intercept(server).is_some()
     };
     let proxy = named().or_else(|| variable("HTTPS_PROXY").filter(applies))?;
     if proxy.contains("://") { proxy } else { format!("http://{proxy}") }.parse().ok()

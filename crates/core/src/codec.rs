@@ -83,7 +83,7 @@ pub fn bytes_in_entry(request: &Request) -> usize {
         Ask::AllowRemovals { count, .. } => 16 * (count as usize).min(approval::MAX_TENANTS),
         _ => MAX_REASON_BYTES,
     };
-    decided + postcard::serialize_with_flavor(request, postcard::ser_flavors::Size::default()).expect("our own types always encode")
+    decided + postcard::serialized_size(request).expect("our own types always encode")
 }
 
 /// Encodes an outcome, to answer a forwarded request.
@@ -143,33 +143,10 @@ fn read_record<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
 
 /// Encodes a value with postcard, and appends it to the bytes.
 pub(crate) fn write<T: Serialize + ?Sized>(thing: &T, bytes: &mut Vec<u8>) {
-    postcard::serialize_with_flavor(thing, Append(bytes)).expect("our own types always encode");
+    postcard::to_extend(thing, bytes).expect("our own types always encode");
 }
 
 /// Reads a postcard value at the beginning of the bytes. Returns the value and the remaining bytes.
 pub(crate) fn read_prefix<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<(T, &'a [u8]), CodecError> {
     postcard::take_from_bytes(bytes).map_err(|error| malformed(error.to_string()))
-}
-
-/// Lets postcard append to a vector.
-struct Append<'a>(&'a mut Vec<u8>);
-
-impl postcard::ser_flavors::Flavor for Append<'_> {
-    type Output = ();
-
-    #[inline]
-    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
-        self.0.push(byte);
-        Ok(())
-    }
-
-    #[inline]
-    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
-        self.0.extend_from_slice(bytes);
-        Ok(())
-    }
-
-    fn finalize(self) -> postcard::Result<()> {
-        Ok(())
-    }
 }

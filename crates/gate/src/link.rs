@@ -184,6 +184,7 @@ where
     Ok(connection.await?)
 }
 
+#[expect(deprecated, reason = "ring is the only TLS provider: see deny.toml")]
 fn provider() -> Arc<rustls::crypto::CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }

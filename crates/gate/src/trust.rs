@@ -13,6 +13,7 @@ use rustls::server::ParsedCertificate;
 use rustls::{ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 
 /// The TLS settings for a tenant whose certificates are in `folder`.
+#[expect(deprecated, reason = "ring is the only TLS provider: see deny.toml")]
 pub(crate) fn client_config(folder: PathBuf) -> Result<ClientConfig, Error> {
     let provider = Arc::new(ring::default_provider());
     let mut public = RootCertStore::empty();

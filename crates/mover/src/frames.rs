@@ -127,7 +127,7 @@ pub(crate) enum Fill {
 
 /// Writes a frame.
 pub(crate) fn write(to: &mut impl Write, message: &Message, data: &[u8]) -> io::Result<()> {
-    let encoded = postcard::to_allocvec(message).map_err(io::Error::other)?;
+    let encoded = postcard::to_vec(message).map_err(io::Error::other)?;
     if encoded.len() > MAX_MESSAGE_BYTES || data.len() > MAX_DATA_BYTES {
         return Err(io::Error::new(io::ErrorKind::InvalidInput, "an entry's metadata is larger than a message may be"));
     }

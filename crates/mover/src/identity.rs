@@ -131,6 +131,7 @@ struct Pinned {
 }
 
 impl Pinned {
+    #[expect(deprecated, reason = "ring is the only TLS provider: see deny.toml")]
     fn new(peer: Fingerprint) -> Self {
         Self { peer, provider: Arc::new(ring::default_provider()) }
     }

@@ -284,7 +284,7 @@ impl Manifest {
             volumes: self.names.iter().cloned().zip(states).collect(),
             storable: self.storable.clone(),
         };
-        std::fs::write(self.folder.join("state.new"), postcard::to_allocvec(&state).map_err(io::Error::other)?)?;
+        std::fs::write(self.folder.join("state.new"), postcard::to_vec(&state).map_err(io::Error::other)?)?;
         std::fs::rename(self.folder.join("state.new"), self.folder.join("state"))?;
         remove_if_there(&self.folder.join("dirty"))?;
         self.state = Some(state);

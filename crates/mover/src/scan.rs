@@ -304,7 +304,7 @@ pub(crate) fn decode_body(record: &Record<'_>) -> (Kind, Metadata) {
 }
 
 pub(crate) fn encode_body(entry: &Entry) -> Vec<u8> {
-    postcard::to_allocvec(&(&entry.kind, &entry.metadata)).expect("an entry in memory can be encoded")
+    postcard::to_vec(&(&entry.kind, &entry.metadata)).expect("an entry in memory can be encoded")
 }
 
 /// Applies the steps to the old records, and writes the new records. An entry is left out if `is_vanished` returns true, or if

@@ -32,7 +32,7 @@ impl<T: Serialize + DeserializeOwned> Spool<T> {
 
     pub(crate) fn write(&mut self, item: &T) -> io::Result<()> {
         let Direction::Write(file) = &mut self.file else { return Err(io::ErrorKind::Unsupported.into()) };
-        self.buffer = postcard::to_extend(item, std::mem::take(&mut self.buffer)).map_err(io::Error::other)?;
+        postcard::to_extend(item, &mut self.buffer).map_err(io::Error::other)?;
         file.write_all(&(self.buffer.len() as u32).to_le_bytes())?;
         file.write_all(&self.buffer)?;
         self.buffer.clear();

@@ -40,6 +40,7 @@ impl Tls {
     }
 }
 
+#[expect(deprecated, reason = "ring is the only TLS provider: see deny.toml")]
 fn acceptor(files: &KeyFiles, [certificate, key]: &[String; 2]) -> Result<TlsAcceptor, Error> {
     let chain =
         CertificateDer::pem_slice_iter(certificate.as_bytes()).collect::<Result<Vec<_>, _>>().ok().filter(|chain| !chain.is_empty());

@@ -114,7 +114,7 @@ impl fmt::Debug for ClusterKey {
 /// # Errors
 /// [`Error::InvalidKey`].
 pub fn seal(key: PublicKey, tenant: TenantId, name: &Name, values: &SecretValues) -> Result<Sealed, Error> {
-    let plain = postcard::to_allocvec(values.expose()).expect("a map of bytes can be encoded");
+    let plain = postcard::to_vec(values.expose()).expect("a map of bytes can be encoded");
     Ok(Sealed { key, bytes: seal_bytes(key, INFO, &plain, &label(tenant, name))? })
 }
 

@@ -285,11 +285,13 @@ impl Tls {
 }
 
 /// The cryptography provider of all TLS configurations.
+#[expect(deprecated, reason = "ring is the only TLS provider: see deny.toml")]
 fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 
 /// Installs the cryptography provider as the default of the process, for libraries that use the default.
+#[expect(deprecated, reason = "ring is the only TLS provider: see deny.toml")]
 pub fn install_provider() {
     // The call fails only if a default is installed already.
     let _ = rustls::crypto::ring::default_provider().install_default();

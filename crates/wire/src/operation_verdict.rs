@@ -335,7 +335,7 @@ pub fn left_with(rollout: &v1::Rollout) -> &'static str {
 /// The version whose tenants a roll-out vouches for. `None` for an undo, which returns tenants to any version of the class.
 #[must_use]
 pub fn version_of(rollout: &v1::Rollout) -> Option<&str> {
-    Some(rollout.version.as_str()).filter(|_| !rollout.undo)
+    (!rollout.undo).then_some(rollout.version.as_str())
 }
 
 /// Whether a tenant should run, and has this version. `None` stands for any version.

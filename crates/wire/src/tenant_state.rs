@@ -32,6 +32,11 @@ pub fn state_of(tenant: &v1::Tenant) -> TenantState {
     }
 }
 
+#[must_use]
+pub fn is_deleted(tenant: &v1::Tenant) -> bool {
+    tenant.status.as_ref().is_some_and(|it| matches!(it.phase(), Phase::Releasing | Phase::Retained | Phase::Purging))
+}
+
 /// Sets the state. Call it after all other fields are set.
 #[must_use]
 pub fn with_state(mut tenant: v1::Tenant) -> v1::Tenant {

@@ -6,11 +6,11 @@ pub(crate) mod dns;
 
 use anyhow::{Result, ensure};
 use roadstead_api::v1;
-use roadstead_controllers::bridge::object::is_deleted;
 use roadstead_tests::bridged::Bridged;
 use roadstead_tests::fleet::Fleet;
 use roadstead_tests::process::until;
 use roadstead_tests::testbed::Options;
+use roadstead_wire::tenant_state::is_deleted;
 use serde_json::{Value, json};
 
 pub(crate) async fn start(controllers: bool) -> Result<Bridged> {

@@ -106,7 +106,7 @@ async fn request(client: &Client, text: Option<&str>) -> Result<Answer> {
 }
 
 async fn write_notes(client: Client, written: watch::Sender<Written>) {
-    for number in 0_u64.. {
+    for number in 0..u64::MAX {
         let text = format!("Grüße, note '{number}'");
         let answer = request(&client, Some(&text)).await;
         written.send_modify(|written| match answer {

@@ -131,7 +131,7 @@ impl Client {
     }
 
     async fn keep_writing(&self) {
-        for number in 0_u64.. {
+        for number in 0..u64::MAX {
             tokio::time::sleep(REQUEST_PAUSE).await;
             for tenant in TENANTS {
                 let (step, line) = (self.steps.borrow().len().saturating_sub(1), format!("line {number}\n"));

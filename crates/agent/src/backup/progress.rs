@@ -32,7 +32,7 @@ mod tests {
     async fn a_command_stalls_when_only_its_times_change() {
         let (progress, began, second) = (Progress::default(), Instant::now(), Duration::from_secs(1));
         let print = async {
-            for seconds in 0.. {
+            for seconds in 0..u64::MAX {
                 let bytes = (seconds / 100).min(10);
                 let line = format!(
                     r#"{{"message_type":"status","seconds_elapsed":{seconds},"seconds_remaining":{seconds},"bytes_done":{bytes}}}"#

@@ -110,7 +110,7 @@ pub(crate) async fn answer<F: Future<Output = Result<Chunk, Unanswered>>>(
                 break;
             }
             (position, bytes) = (end, bytes + source.pod.len() + source.container.len() + text.len() + LINE_OVERHEAD_BYTES);
-            let time = time.map(|time| std::time::SystemTime::from(time).into());
+            let time = time.and_then(|time| std::time::SystemTime::try_from(time).ok()).map(Into::into);
             response.lines.push(v1::LogLine { pod: source.pod.clone(), container: source.container.clone(), time, text });
         }
         cursor.insert(key.clone(), Some(position));

@@ -58,7 +58,7 @@ fn selected(pod: &Pod, request: &v1::GetLogsRequest) -> Vec<(Container, Option<T
         // While a container waits for its restart, its log is that of its last run.
         let last_end = last.and_then(|last| last.finished_at).filter(|_| state.waiting.is_none() && !request.previous);
         let (key, source) = (format!("{name}/{}", it.name), v1::LogSource { pod: name.clone(), container: it.name, waits_for, ended });
-        Some((Container { key, source }, last_end.map(|time| time.0)))
+        Some((Container { key, source }, last_end.and_then(|time| Timestamp::from_nanosecond(time.0.as_nanosecond()).ok())))
     };
     all.filter_map(container).collect()
 }
@@ -108,7 +108,7 @@ impl Reader<'_> {
         let params = LogParams {
             container: Some(source.container.clone()),
             previous,
-            since_time: second.and_then(|second| Timestamp::from_second(second).ok()),
+            since_time: second.and_then(|second| k8s_openapi::jiff::Timestamp::from_second(second).ok()),
             tail_lines: tail.map(i64::from),
             limit_bytes: i64::try_from(MAX_READ_BYTES).ok(),
             timestamps: true,

@@ -25,7 +25,7 @@ pub(crate) fn has_claim(workload: &Value) -> bool {
 
 /// What an object would lose, as the rest of a sentence that begins with its name.
 pub(crate) fn loss_of(object: &Value) -> Option<String> {
-    let pod = Some(&object["spec"]["template"]["spec"]).filter(|_| kinds::scales(text(object, "/kind")))?;
+    let pod = kinds::scales(text(object, "/kind")).then_some(&object["spec"]["template"]["spec"])?;
     let is_unkept = |mount: &&Value| {
         list(pod, "volumes").any(|it| it["name"] == mount["name"] && is_empty_dir(it) && !is_shadowed(object, it))
             && !text(mount, "/mountPath").split('/').any(|folder| SCRATCH_FOLDERS.contains(&folder))

@@ -56,7 +56,12 @@ impl Fingerprints {
         let whole = checked.split_at_checked(VALUE_BYTES).filter(|(sum, bytes)| *sum == hash(bytes, VALUE_BYTES));
         let (_, bytes) = whole.ok_or("its lines that begin with #= are damaged: restore them, or remove them and repeat your edits")?;
         Ok(Some(Self(
-            bytes.chunks_exact(PATH_BYTES + VALUE_BYTES).map(|it| (it[..PATH_BYTES].to_vec(), it[PATH_BYTES..].to_vec())).collect(),
+            bytes
+                .as_chunks::<{ PATH_BYTES + VALUE_BYTES }>()
+                .0
+                .iter()
+                .map(|it| (it[..PATH_BYTES].to_vec(), it[PATH_BYTES..].to_vec()))
+                .collect(),
         )))
     }
 

@@ -102,3 +102,18 @@ pub(crate) fn ambiguous_words(strict: &mut Value, like_kubectl: &Value, path: &s
         Value::Null | Value::Bool(_) | Value::Number(_) => {}
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// Another result would change the objects of existing tenants.
+    #[test]
+    fn unusual_scalars_of_stored_classes_keep_their_meaning() {
+        let limits = YamlLimits { documents: 1, nodes: 100, depth: 4 };
+        let read = read("[089, 0644, 0X1F, 0xFFFFFFFFFFFFFFFFFF, !str 1]", Booleans::Strict, limits);
+        assert_eq!(read, Ok(vec![json!([89.0, 420, 31, "0xFFFFFFFFFFFFFFFFFF", "1"])]));
+    }
+}

@@ -371,7 +371,6 @@ pub fn parse(arguments: &[std::ffi::OsString]) -> Result<Cli, clap::Error> {
 }
 
 /// Parses the arguments, runs the command, and prints a failure to stderr.
-#[must_use]
 pub fn main() -> ExitCode {
     let cli = parse(&Vec::from_iter(std::env::args_os())).unwrap_or_else(|error| error.exit());
     let failures = [cli.run().err(), crate::output::check_stdout().err()];

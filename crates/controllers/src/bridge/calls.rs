@@ -5,12 +5,13 @@ use std::sync::Arc;
 use kube::api::{Api, ApiResource, DynamicObject, GroupVersionKind, Patch, PatchParams, PostParams};
 use roadstead_api::v1;
 use roadstead_client::{Client, ErrorKind, request_id, send};
+use roadstead_wire::tenant_state::is_deleted;
 use serde_json::{Value, json};
 use tonic_types::StatusExt;
 use tracing::{debug, info};
 
 use super::definition::{self, definitions, resource};
-use super::object::{CONFIRM_DELETION, FINALIZER, TenantObject, is_deleted};
+use super::object::{CONFIRM_DELETION, FINALIZER, TenantObject};
 use super::owners::NamespaceOwners;
 use super::status::{Readiness, Reason, Status};
 use crate::error::Error;

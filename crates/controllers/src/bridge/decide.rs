@@ -1,9 +1,9 @@
 //! Decides the next step for one object. It has no I/O, and takes the time as an argument.
 
 use roadstead_api::v1;
-use roadstead_wire::tenant_state::{has_desired_state, state_of};
+use roadstead_wire::tenant_state::{has_desired_state, is_deleted, state_of};
 
-use super::object::{TAKE_OVER, TenantObject, is_deleted, mark_of};
+use super::object::{TAKE_OVER, TenantObject, mark_of};
 use super::owners::NamespaceOwners;
 use super::status::{Readiness, Reason, Status};
 

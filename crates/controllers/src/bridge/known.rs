@@ -142,7 +142,7 @@ impl Known {
             Event::Delete(object) => match TenantObject::read(object) {
                 object @ TenantObject { confirms_deletion: true, deleted: None, .. } => {
                     let key = object.key.clone();
-                    self.put(TenantObject { deleted: Some(jiff::Timestamp::now()), ..object });
+                    self.put(TenantObject { deleted: Some(k8s_openapi::jiff::Timestamp::now()), ..object });
                     self.entries.entry(key).and_modify(|entry| entry.is_gone = true);
                 }
                 object => self.remove(&object.key),

@@ -4,6 +4,7 @@
 
 use std::path::Path;
 
+use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 use kube::api::DynamicObject;
 use roadstead_api::v1;
@@ -47,9 +48,9 @@ pub(super) struct TenantObject {
     pub(super) uid: String,
     pub(super) resource_version: String,
     pub(super) generation: i64,
-    pub(super) created: jiff::Timestamp,
+    pub(super) created: Timestamp,
     /// When the deletion of the object began.
-    pub(super) deleted: Option<jiff::Timestamp>,
+    pub(super) deleted: Option<Timestamp>,
     pub(super) finalizers: Vec<String>,
     pub(super) confirms_deletion: bool,
     pub(super) takes_over: bool,
@@ -142,11 +143,6 @@ impl Declared {
 #[must_use]
 pub fn mark_of(tenant: &v1::Tenant) -> Option<&str> {
     tenant.spec.as_ref()?.labels.get(MARK).map(String::as_str)
-}
-
-#[must_use]
-pub fn is_deleted(tenant: &v1::Tenant) -> bool {
-    tenant.status.as_ref().is_some_and(|it| matches!(it.phase(), v1::Phase::Releasing | v1::Phase::Retained | v1::Phase::Purging))
 }
 
 /// An object that takes a tenant over and changes nothing. It leaves the version to roll-outs, and hibernation to operators.

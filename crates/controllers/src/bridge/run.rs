@@ -47,11 +47,11 @@ pub async fn run(
     let (client, (sender, inputs)) = (connect()?, mpsc::channel(MAX_INPUTS));
     define(&kube).await?;
     let bridge = Bridge { kube: kube.clone(), client, owners, known: Known::new(), work: Work::default() };
-    Ok(tokio::select! {
-        never = follow_objects(&kube, &sender) => never,
-        never = follow_fleet(connect, &sender) => never,
-        never = bridge.run(inputs) => never,
-    })
+    tokio::select! {
+        never = follow_objects(&kube, &sender) => match never {},
+        never = follow_fleet(connect, &sender) => match never {},
+        never = bridge.run(inputs) => match never {},
+    }
 }
 
 #[derive(Default)]

@@ -82,7 +82,8 @@ impl DryRun<'_> {
         {
             spec_of(part).await?;
         }
-        let (kind, today) = (plane["templateRef"]["kind"].as_str(), jiff::Timestamp::now().to_zoned(jiff::tz::TimeZone::UTC).date());
+        let (kind, today) =
+            (plane["templateRef"]["kind"].as_str(), jiff::Timestamp::now().to_zoned_datetime(jiff::tz::TimeZone::UTC).date());
         versions::check(kind.unwrap_or_default(), &spec_of(plane).await?, &template.version, today).map_err(ActionError::Refused)
     }
 }

@@ -188,7 +188,7 @@ pub fn of_superseded(state: &State, tenant: &Tenant, cluster: ClusterId, epoch: 
     // An agent can name any UID, but may read only the tenants that its own cluster has had.
     let is_own_loss = clusters.contains(&state.cluster_by_id(cluster)?.spec.name);
     let is_superseded = is_own_loss && epoch <= lost && place_in(tenant, cluster).is_none() && state.fenced_count() == 0;
-    of_orphan(state, Some(tenant).filter(|_| is_superseded)?, epoch)
+    of_orphan(state, is_superseded.then_some(tenant)?, epoch)
 }
 
 /// Like [`of_superseded`], for a tenant that was purged since.

@@ -299,7 +299,8 @@ impl Reason {
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(64);
         bytes.push(VERSION);
-        postcard::to_extend(self, bytes).expect("numbers and enums always encode")
+        postcard::to_extend(self, &mut bytes).expect("numbers and enums always encode");
+        bytes
     }
 
     /// Decodes a stored reason; `None` if this version cannot read it.

@@ -86,13 +86,11 @@ impl State {
     }
 
     /// Tenants in the order of their names, beginning after the name `after`.
-    #[must_use]
     pub fn tenants_after<'a>(&'a self, after: Option<&str>) -> Box<dyn Iterator<Item = Tenant> + 'a> {
         Box::new(self.tenants.names_after(after).map(Packed::tenant))
     }
 
     /// Tenants that have a place in a cluster, sorted by uid. Tenants that have only an old copy there are left out.
-    #[must_use]
     pub fn tenants_of_cluster<'a>(&'a self, cluster: ClusterId) -> Box<dyn Iterator<Item = Tenant> + 'a> {
         Box::new(self.tenants_with_objects_in(cluster).filter(move |tenant| tenant.old_copy_in(cluster).is_none()))
     }
@@ -108,7 +106,6 @@ impl State {
     }
 
     /// The tenants of an owner, sorted by uid.
-    #[must_use]
     pub fn tenants_of_owner<'a>(&'a self, owner: &Owner) -> Box<dyn Iterator<Item = Tenant> + 'a> {
         Box::new(self.tenants.of_owner(owner).filter_map(|id| self.tenant_by_id(id)))
     }
@@ -125,7 +122,6 @@ impl State {
     }
 
     /// Waiting tenants, in the order in which the leader tries to place them.
-    #[must_use]
     pub fn pending_tenants<'a>(&'a self) -> Box<dyn Iterator<Item = &'a Arc<Tenant>> + 'a> {
         Box::new(self.tenants.pending().values())
     }
@@ -304,7 +300,6 @@ impl State {
     }
 
     /// Every cluster, sorted by name.
-    #[must_use]
     pub fn clusters<'a>(&'a self) -> Box<dyn Iterator<Item = &'a Arc<Cluster>> + 'a> {
         Box::new(self.cluster_ids.values().filter_map(|id| self.clusters.get(id)))
     }
@@ -327,7 +322,6 @@ impl State {
     }
 
     /// Clusters whose agents have not reported since a restore.
-    #[must_use]
     pub fn fenced_clusters<'a>(&'a self) -> Box<dyn Iterator<Item = &'a Arc<Cluster>> + 'a> {
         Box::new(self.clusters().filter(|cluster| cluster.fenced))
     }
@@ -427,7 +421,6 @@ impl State {
     }
 
     /// All pools, in the order in which they are tried.
-    #[must_use]
     pub fn pools<'a>(&'a self) -> Box<dyn Iterator<Item = &'a Arc<Pool>> + 'a> {
         let mut pools: Vec<_> = self.pools.values().collect();
         pools.sort_by_key(|pool| (pool.spec.order, pool.spec.price_micros, pool.spec.name.clone()));
@@ -441,7 +434,6 @@ impl State {
     }
 
     /// All class versions, sorted by name, then by version.
-    #[must_use]
     pub fn classes<'a>(&'a self) -> Box<dyn Iterator<Item = &'a Arc<ClassVersion>> + 'a> {
         Box::new(self.classes.iter())
     }

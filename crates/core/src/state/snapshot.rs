@@ -132,7 +132,6 @@ impl Item<'_> {
 }
 
 /// Encodes the state as chunks of at most [`MAX_CHUNK_BYTES`]. Each chunk is encoded only when the iterator reaches it.
-#[must_use]
 pub fn snapshot(state: &State) -> Box<dyn Iterator<Item = Vec<u8>> + Send + '_> {
     let scalars = Scalars {
         revision: state.revision,

@@ -25,6 +25,7 @@ async fn start(certificates: &Path) -> (u16, TcpListener) {
 }
 
 /// The TLS of an entry for `shop.example`, and its certificate.
+#[expect(deprecated, reason = "ring is the only TLS provider: see deny.toml")]
 fn self_signed(protocols: Vec<Vec<u8>>) -> (TlsAcceptor, String) {
     let own = rcgen::generate_simple_self_signed(["shop.example".to_owned()]).unwrap();
     let key = PrivateKeyDer::Pkcs8(own.signing_key.serialize_der().into());

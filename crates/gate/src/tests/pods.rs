@@ -226,6 +226,7 @@ async fn a_gate_that_starts_without_an_agent_follows_its_file() {
 }
 
 #[tokio::test]
+#[expect(deprecated, reason = "ring is the only TLS provider: see deny.toml")]
 async fn a_probe_finds_that_only_the_sources_entry_has_a_certificate_for_the_hostname() {
     let (entry, entry_port) = listen().await;
     let rcgen::CertifiedKey { cert, signing_key } = rcgen::generate_simple_self_signed(["*.shops.example".to_owned()]).unwrap();

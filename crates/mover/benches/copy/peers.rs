@@ -88,6 +88,7 @@ pub(crate) fn tls_alone(bytes: u64) -> Result<Duration> {
 }
 
 /// Passes everything from one end to the other through TLS on loopback.
+#[expect(deprecated, reason = "ring is the only TLS provider: see deny.toml")]
 fn relay(mut from: impl Read + Send, mut to: impl Write + Send) -> Result<()> {
     let key = rcgen::KeyPair::generate()?;
     let certificate = rcgen::CertificateParams::new(vec!["loopback".to_owned()])?.self_signed(&key)?;

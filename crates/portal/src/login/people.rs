@@ -62,7 +62,7 @@ impl People {
         Ok(format!("{endpoint}{}{query}", if endpoint.contains('?') { '&' } else { '?' }))
     }
 
-    /// The person for whom a browser has brought this code.
+    /// The person who has logged in and got this code.
     pub(crate) async fn by_browser(&self, code: &str, seed: &str) -> Result<Caller, ApiError> {
         let (callback, verifier) = (self.callback(), derived("verifier", seed));
         let grant = [("grant_type", "authorization_code"), ("code", code), ("redirect_uri", &callback), ("code_verifier", &verifier)];

@@ -56,7 +56,7 @@ impl Head {
         if body.len() != HEAD_BYTES - 5 {
             return Err("the head has the wrong length".to_owned());
         }
-        let mut numbers = body.chunks_exact(8).map(|chunk| u64::from_le_bytes(chunk.try_into().expect("chunks have eight bytes")));
+        let mut numbers = body.as_chunks().0.iter().copied().map(u64::from_le_bytes);
         let mut next = || numbers.next().expect("the length was checked");
         Ok(Self {
             sequence: next(),

@@ -85,7 +85,7 @@ pub(super) fn write_file(path: &Path, header: &Header, chunks: impl Iterator<Ite
     // The state has every tenant's values and encrypted secrets.
     let created = File::options().write(true).create(true).truncate(true).mode(0o600).open(path)?;
     let mut file = BufWriter::with_capacity(BUFFER_BYTES, created);
-    let encoded = postcard::to_allocvec(header).map_err(std::io::Error::other)?;
+    let encoded = postcard::to_vec(header).map_err(std::io::Error::other)?;
     file.write_all(MAGIC)?;
     file.write_all(&length(&encoded)?)?;
     file.write_all(&crc32fast::hash(&encoded).to_le_bytes())?;

@@ -93,7 +93,7 @@ async fn only_the_agent_can_open_a_secret_and_no_replica_stores_its_plain_text()
     }
     // Snapshots and backups are compressed, so search the state that they contain.
     let state = world.group.read(0).await;
-    let stored = postcard::to_allocvec(state.secrets_of(id).unwrap()).unwrap();
+    let stored = postcard::to_vec(state.secrets_of(id).unwrap()).unwrap();
     assert!(contains(&stored, "a-key-is-not-encrypted") && !contains(&stored, PASSWORD));
     let events = v1::ListTenantEventsRequest { name: "anvils".into() };
     let events = format!("{:?}", world.placement.list_tenant_events(events).await.unwrap());

@@ -84,8 +84,8 @@ async fn authority_can_be_replaced_without_an_outage() {
     let mut placed = 0;
 
     // 1. All replicas trust both authorities. 2. All replicas get certificates of the new authority. 3. All replicas trust only the new authority.
-    for number in 0..3 {
-        std::fs::write(&group.replicas[number].files.authorities, &both).unwrap();
+    for replica in &group.replicas {
+        std::fs::write(&replica.files.authorities, &both).unwrap();
     }
     reloaded(&group, &next, &both).await;
     for number in 0..3 {
@@ -96,9 +96,9 @@ async fn authority_can_be_replaced_without_an_outage() {
         expect_done(group.place(number, &format!("during-{placed}")).await);
         placed += 1;
     }
-    for number in 0..3 {
-        let handle = group.replicas[number].server().tls().clone();
-        let files = group.replicas[number].files.clone();
+    for replica in &group.replicas {
+        let handle = replica.server().tls().clone();
+        let files = replica.files.clone();
         let wanted = std::fs::read(&files.certificate).unwrap();
         until("the new certificate is in use", || async {
             let _ = handle.reload();

@@ -37,6 +37,7 @@ async fn post(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, is_h
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[expect(deprecated, reason = "ring is the only TLS provider: see deny.toml")]
 async fn only_grpc_with_a_certificate_is_served_and_other_requests_learn_of_the_portal() {
     let group = Group::start(1).await;
     let (address, (certificate, key)) = (group.replicas[0].client.to_string(), group.authority.issue("admin", "alice", 1, true));

@@ -151,6 +151,7 @@ async fn steady(clients: &[Client], prefix: &str, seconds: u32) -> Result<Measur
 }
 
 /// Starts a portal, and connects clients with one token. The portal shows a replica's certificate, which the group's authority has signed.
+#[expect(deprecated, reason = "ring is the only TLS provider: see deny.toml")]
 async fn portal_clients(group: &Group, leader: usize, count: usize) -> Result<(Vec<Client>, Process)> {
     group.pki(&["issue", "issuer", "portal", "--portal"])?;
     let (address, pki, mut command) = (free_address()?, group.folder().join("pki"), Command::new(binary()?));

@@ -76,7 +76,7 @@ impl Writer {
         let written = Arc::new(Mutex::new(Written::default()));
         let shared = written.clone();
         let task = tokio::spawn(async move {
-            for number in 0.. {
+            for number in 0..i32::MAX {
                 // A row whose acknowledgement was lost may exist already.
                 let statement = format!("insert into rows values ({number}) on conflict do nothing");
                 while let Err(error) = database.run(&statement).await {

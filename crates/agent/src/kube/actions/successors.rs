@@ -87,7 +87,7 @@ impl TenantWork<'_> {
     }
 
     fn awaits_new_pods(&self, rendered: &Rendered, Manifest { id, body }: &Manifest, old: Value) -> Option<String> {
-        let old = Some(old).filter(|_| body["spec"]["clusterIP"] != "None")?;
+        let old = (body["spec"]["clusterIP"] != "None").then_some(old)?;
         let loses = |workload: &Value| selects(&old, workload) && !selects(body, workload);
         let stale = self.stale(Part::Workloads, rendered);
         let serves = |id: &ObjectId, live: &LiveObject| {

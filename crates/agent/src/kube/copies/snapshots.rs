@@ -128,7 +128,10 @@ pub(crate) async fn expire(client: Client) {
     let once = async || {
         for Kind { resource, .. } in served(&client, "").await?.into_iter().flatten() {
             let all = list(&Api::all_with(client.clone(), &resource), LABEL).await?;
-            for old in all.iter().filter(|it| it.creation_timestamp().is_some_and(|at| at.0 < jiff::Timestamp::now() - KEPT_FOR)) {
+            for old in all
+                .iter()
+                .filter(|it| it.creation_timestamp().is_some_and(|at| at.0.as_second() < (jiff::Timestamp::now() - KEPT_FOR).as_second()))
+            {
                 let api = Api::<DynamicObject>::namespaced_with(client.clone(), &old.namespace().unwrap_or_default(), &resource);
                 call_opt(&resource.kind, api.delete(&old.name_any(), &DeleteParams::default())).await?;
             }

@@ -1,10 +1,11 @@
 //! `export tenants`: prints existing tenants as the objects that the bridge reads.
 
 use clap::Args;
-use roadstead_controllers::bridge::object::{exported, is_deleted, mark_of};
+use roadstead_controllers::bridge::object::{exported, mark_of};
 use roadstead_core::model::Owner;
 use roadstead_documents::quantity::Label;
 use roadstead_documents::tenant::checked_name;
+use roadstead_wire::tenant_state::is_deleted;
 
 use crate::connection::Connection;
 use crate::failure::Failure;

@@ -150,7 +150,7 @@ impl MoveTrouble {
             Stage::Reserve | Stage::PreCopy => Some(patiently),
             // The tenant returns because it never became ready, so an abort would not end its outage.
             Stage::Quiesce | Stage::FinalCopy if record.is_rescue(moving) => Some(patiently),
-            Stage::Quiesce | Stage::FinalCopy => Some(self.since).filter(|_| !sabotage::has(Fault::WaitOutLastingError)),
+            Stage::Quiesce | Stage::FinalCopy => (!sabotage::has(Fault::WaitOutLastingError)).then_some(self.since),
             Stage::Activate | Stage::Soak | Stage::Cleanup | Stage::RollBack => None,
         }
     }

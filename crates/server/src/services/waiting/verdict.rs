@@ -7,7 +7,7 @@ use roadstead_api::v1::verdict::{Reason, Result as Outcome};
 use roadstead_api::v1::wait_tenants_request::Goal;
 use roadstead_api::v1::{self, TenantState};
 use roadstead_core::model::{Name, Revision, TenantEvent};
-use roadstead_wire::tenant_state::{SETTLE_TIME, has_desired_state, state_of};
+use roadstead_wire::tenant_state::{SETTLE_TIME, has_desired_state, is_deleted, state_of};
 use roadstead_wire::values::revision;
 
 use super::proof::{Answer, Proof};
@@ -71,7 +71,7 @@ impl Seen<'_> {
     }
 
     pub(super) fn judge(&self, awaited: Awaited, proof: &mut Proof, now: Instant) -> Finding {
-        let (status, is_deleted) = (self.status(), self.is_deleted());
+        let (status, is_deleted) = (self.status(), is_deleted(self.tenant));
         let stopped = [TenantState::Asleep, TenantState::Stopping, TenantState::Hibernated, TenantState::Archived];
         proof.set_stopped(stopped.contains(&state_of(self.tenant)), now);
         proof.follow_troubles(self.events);
@@ -97,10 +97,6 @@ impl Seen<'_> {
             },
             Goal::Unspecified => self.desired_state(proof, now),
         }
-    }
-
-    fn is_deleted(&self) -> bool {
-        matches!(self.status().phase(), v1::Phase::Releasing | v1::Phase::Retained | v1::Phase::Purging)
     }
 
     fn epoch(&self) -> Option<Revision> {

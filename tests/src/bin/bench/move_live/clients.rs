@@ -64,7 +64,7 @@ async fn send_forever(client: usize, dns: watch::Receiver<Answers>, seen: Arc<Mu
     let first = tokio::time::Instant::now() + EVERY.mul_f64(client as f64 / CLIENTS as f64);
     let mut turns = tokio::time::interval_at(first, EVERY);
     turns.set_missed_tick_behavior(MissedTickBehavior::Skip);
-    for number in 0_u64.. {
+    for number in 0..u64::MAX {
         turns.tick().await;
         let (answers, began) = (*dns.borrow(), Instant::now());
         let address = if client.is_multiple_of(2) { answers.new } else { answers.first };

@@ -55,7 +55,7 @@ pub(crate) fn write_forever(arguments: &[String]) -> Result<()> {
 /// The times of all commits, in milliseconds since 1970.
 pub(super) fn commits(volume: &Path) -> Result<Vec<u64>> {
     let bytes = std::fs::read(volume.join(COMMITS)).context("the tenant has written nothing")?;
-    Ok(bytes.chunks_exact(8).filter_map(|time| Some(u64::from_le_bytes(time.try_into().ok()?))).collect())
+    Ok(bytes.as_chunks().0.iter().copied().map(u64::from_le_bytes).collect())
 }
 
 /// The next number of a xorshift generator. The content only has to be incompressible.

@@ -108,11 +108,11 @@ async fn until_moved(fleet: &LocalFleet, tenants: usize) -> Result<Instant> {
 pub(super) fn fill(volume: &Path, bytes: usize, seed: &mut u64) -> Result<()> {
     let mut content = vec![0; bytes / FILES];
     for number in 0..FILES {
-        for chunk in content.chunks_exact_mut(8) {
+        for chunk in content.as_chunks_mut().0 {
             *seed ^= *seed << 13;
             *seed ^= *seed >> 7;
             *seed ^= *seed << 17;
-            chunk.copy_from_slice(&seed.to_le_bytes());
+            *chunk = seed.to_le_bytes();
         }
         std::fs::write(volume.join(format!("file-{number}")), &content)?;
     }
