@@ -128,8 +128,8 @@ mod tests {
 
     #[test]
     fn only_the_last_forwarded_address_counts() {
-        let hop =
-            |lines: &[&str]| last_hop(&lines.iter().map(|line| ("x-forwarded-for".parse().unwrap(), line.parse().unwrap())).collect());
+        let header = |line: &&str| ("x-forwarded-for".parse().unwrap(), HeaderValue::from_bytes(line.as_bytes()).unwrap());
+        let hop = |lines: &[&str]| last_hop(&lines.iter().map(header).collect());
         assert_eq!(hop(&["192.0.2.1", "192.0.2.2, 2001:db8::3"]).as_deref(), Some("2001:db8::3"));
         assert_eq!(hop(&["語, 192.0.2.1:4711"]).as_deref(), Some("192.0.2.1:4711"));
         assert_eq!([hop(&["192.0.2.1, unknown"]), hop(&[])], [None, None]);

@@ -204,6 +204,9 @@ impl WholeCluster {
             }
             inside.insert(path.clone(), file.display().to_string());
         }
+        // Tells the dynamic loader about libraries outside of its own folders.
+        let cache = "/etc/ld.so.cache";
+        inside.extend(Path::new(cache).is_file().then(|| (cache.to_owned(), cache.to_owned())));
         let path = format!("PATH={}:/usr/local/bin:/usr/bin:/bin", programs.display());
         let files: Vec<String> = inside.into_iter().map(|(path, file)| format!("{path}={file}")).collect();
         let mut arguments = vec!["image-of", image, &path];

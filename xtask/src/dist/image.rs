@@ -12,6 +12,8 @@ use crate::command::{command, output};
 /// The public authorities, on this machine and in the image. The forwarder checks the certificates of other clusters' entries against them,
 /// and restic those of buckets.
 const AUTHORITIES: &str = "/etc/ssl/certs/ca-certificates.crt";
+/// Tells the dynamic loader about libraries outside of its own folders.
+const LOADER_CACHE: &str = "/etc/ld.so.cache";
 /// The user and the group that the image runs as.
 const USER: u32 = 65532;
 const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
@@ -62,7 +64,9 @@ fn write_layer(release: &Release) -> Result<PathBuf> {
     let folder = release.work.join("layer");
     ensure!(Path::new(AUTHORITIES).is_file(), "the image needs {AUTHORITIES} of this machine: install the package ca-certificates");
     copy(&release.program.path, &folder.join("usr/local/bin/roadstead"))?;
-    for file in release.program.libraries.iter().map(PathBuf::as_path).chain([Path::new(AUTHORITIES)]) {
+    let libraries = &release.program.libraries;
+    let cache = (!libraries.is_empty()).then_some(Path::new(LOADER_CACHE)).filter(|file| file.is_file());
+    for file in libraries.iter().map(PathBuf::as_path).chain(cache).chain([Path::new(AUTHORITIES)]) {
         copy(file, &folder.join(file.strip_prefix("/")?))?;
     }
     copy(&release.licences, &folder.join("usr/share/doc/roadstead"))?;
