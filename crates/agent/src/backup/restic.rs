@@ -20,6 +20,8 @@ use super::credentials::{self, Credentials};
 use super::progress::Progress;
 use crate::failed::Failed;
 
+const INSTALL: &str = "install version 0.18 or newer, from https://restic.net or conda-forge";
+const OLDEST: (u32, u32) = (0, 18);
 /// restic's exit codes from version 0.17 on.
 const INCOMPLETE: i32 = 3;
 pub(super) const NO_REPOSITORY: i32 = 10;
@@ -141,9 +143,7 @@ impl Restic<'_> {
     /// Also returns whether restic has passed over a snapshot that it cannot read.
     pub(super) async fn run_noting_damage(&self, arguments: &[&str], input: &[u8]) -> Result<(Vec<u8>, bool), Error> {
         let (verb, (mut command, _files)) = (arguments[0], self.command()?);
-        let child = command.args(arguments).spawn().map_err(|error| {
-            Error::of(format!("restic cannot be started: {error}; install version 0.18 or newer, from https://restic.net or conda-forge"))
-        })?;
+        let child = command.args(arguments).spawn().map_err(|error| Error::of(format!("restic cannot be started: {error}; {INSTALL}")))?;
         // After SIGINT, restic removes its lock. A restore has none, and must not write on.
         let mut running = Running(child, if verb == "restore" { Signal::KILL } else { Signal::INT });
         let (child, mut output, mut errors) = (&mut running.0, Vec::new(), Vec::new());
@@ -213,10 +213,16 @@ impl Restic<'_> {
             _ if [DAMAGED_SNAPSHOT, "invalid data"].iter().all(|text| messages(&errors).contains(text)) => {
                 format!("a file in the repository's folder `snapshots` is damaged; delete it: {}", messages(&errors))
             }
+            _ if self.is_too_old().await => format!("restic is too old; {INSTALL}"),
             _ => format!("restic {verb} ({status}): {}{ignored}", messages(&errors)),
         };
         let usable = (status.code() == Some(INCOMPLETE) && !has_gaps.load(Ordering::Relaxed)).then_some(output);
         Err(Error { code: status.code(), usable, why })
+    }
+
+    async fn is_too_old(&self) -> bool {
+        let printed = Command::new("restic").arg("version").current_dir(self.folder).kill_on_drop(true).output().await;
+        printed.is_ok_and(|printed| version_in(&String::from_utf8_lossy(&printed.stdout)).is_some_and(|version| version < OLDEST))
     }
 
     /// Passes the output on unchanged, for a command without a lock.
@@ -257,6 +263,12 @@ impl Restic<'_> {
         command.arg("--json").current_dir(self.folder).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         Ok((command, files))
     }
+}
+
+/// The first two numbers in the output of `restic version`.
+fn version_in(printed: &str) -> Option<(u32, u32)> {
+    let mut numbers = printed.strip_prefix("restic ")?.split('.').map(str::parse);
+    Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
 }
 
 async fn collect(pipe: Option<impl AsyncRead + Unpin>, into: &mut Vec<u8>, max_bytes: usize, on_line: impl Fn(&[u8])) -> Option<()> {
@@ -318,6 +330,12 @@ fn messages(errors: &[u8]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_version_is_read_from_the_line_that_restic_prints() {
+        let lines = ["restic 0.14.0 compiled with go1.19.8 on linux/amd64", "restic 0.18.1-dev (compiled manually)", "restic 1.0.0", ""];
+        assert_eq!(lines.map(|line| version_in(line).map(|version| version < OLDEST)), [Some(true), Some(false), Some(false), None]);
+    }
 
     #[test]
     fn only_a_write_that_restic_repeats_after_a_minute_is_a_lasting_error() {
