@@ -15,7 +15,7 @@ pub(crate) struct Cookie {
 
 /// The secret of a login's token. The token expires first.
 pub(crate) const SESSION: Cookie = Cookie { name: "__Host-roadstead", same_site: "Strict", life_s: 24 * 3600 };
-/// The seed of a login in progress. The browser must send it when it returns from the provider's site.
+/// The secret from which the seeds of a browser's logins follow. The browser must send it when it returns from the provider's site.
 pub(crate) const SEED: Cookie = Cookie { name: "__Host-roadstead-login", same_site: "Lax", life_s: 15 * 60 };
 
 impl Cookie {

@@ -28,5 +28,6 @@ pub use config::{Config, DEFAULT_RATE, Error, Fetch, KeyFiles, LoginConfig, Tran
 pub use exchange::{MAX_BODY_BYTES, PAGE_HEADERS};
 pub use login::messages as login_messages;
 pub use login::people::refusal_of_provider;
+pub use login::rules::name_of_person;
 pub use login::settings::origin;
 pub use server::Portal;

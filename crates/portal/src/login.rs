@@ -5,7 +5,7 @@
 //! present settings), `paths` (HTTP).
 
 mod jwt;
-mod rules;
+pub(crate) mod rules;
 pub(crate) mod settings;
 mod provider;
 pub mod messages;

@@ -22,12 +22,17 @@ pub fn new_secret() -> String {
     format!("{PREFIX}{}", blake3::hash(random.as_flattened()).to_hex())
 }
 
+/// Whether a text has the form that [`new_secret`] gives.
+#[must_use]
+pub fn is_secret(text: &str) -> bool {
+    text.strip_prefix(PREFIX).is_some_and(|digits| digits.len() == DIGITS && digits.bytes().all(|byte| byte.is_ascii_hexdigit()))
+}
+
 /// The caller's secret, or a new one if the caller has sent none. Errors do not repeat the text.
 pub fn secret(check: &mut Check, text: &str) -> Option<String> {
-    let is_hex = |digits: &str| digits.len() == DIGITS && digits.bytes().all(|byte| byte.is_ascii_hexdigit());
     match text {
         "" => Some(new_secret()),
-        text if text.strip_prefix(PREFIX).is_some_and(is_hex) => Some(text.to_owned()),
+        text if is_secret(text) => Some(text.to_owned()),
         _ => check.refuse(At::Top("secret"), format_args!("must be {PREFIX} and {DIGITS} random hexadecimal digits, or empty")),
     }
 }

@@ -108,9 +108,12 @@ impl Issuers {
 
     /// Reads what each provider publishes, so that the log shows a wrong setting before the first login.
     async fn try_providers(&self) {
-        let all = self.people.iter().map(|people| &people.provider).chain(&self.programs);
-        let reads = Vec::from_iter(all.filter(|provider| provider.issuer.keys.is_none()).map(Provider::published));
+        let reads = Vec::from_iter(self.providers().filter(|provider| provider.issuer.keys.is_none()).map(Provider::read_again));
         futures::future::join_all(reads).await;
+    }
+
+    fn providers(&self) -> impl Iterator<Item = &Provider> {
+        self.people.iter().map(|people| &people.provider).chain(&self.programs)
     }
 
     fn sessions(&self) -> MutexGuard<'_, HashMap<[u8; 32], Arc<Session>>> {
@@ -157,7 +160,9 @@ impl Logins {
                 settings = self.next_settings(&issuers, &mut text) => settings,
                 settings = trying => settings,
             };
-            *self.current.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(Issuers::new(settings, self.config.fetch));
+            let next = Issuers::new(settings, self.config.fetch);
+            next.providers().for_each(|provider| issuers.providers().for_each(|earlier| provider.inherit(earlier)));
+            *self.current.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(next);
             issuers.end_all(End::Forgotten);
             info!(file = %self.config.file.display(), "reloaded the logins");
         }

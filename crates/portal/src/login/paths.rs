@@ -10,8 +10,9 @@ use hyper::header::SET_COOKIE;
 use hyper::http::request::Parts;
 use hyper::{Method, Response, StatusCode};
 use rcgen::SubjectPublicKeyInfo;
+use roadstead_client::request_id;
 use roadstead_wire::errors::ApiError;
-use roadstead_wire::token::new_secret;
+use roadstead_wire::token::{is_secret, new_secret};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tonic::Code;
@@ -33,6 +34,8 @@ use crate::session::End;
 pub(crate) const LOGIN_PATH: &str = "/login";
 /// The beginning of a state that names the port of `roadstead login`.
 const PORT_STATE: &str = "port.";
+/// Makes the provider ask for an account, although the browser is logged in there.
+const ASK_AGAIN: &str = "prompt=login";
 
 /// One step of a login.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -84,9 +87,12 @@ impl LoginRequest<'_> {
     }
 
     async fn begin(&self) -> Result<Response<Body>, Problem> {
-        let seed = new_secret();
-        let mut response = redirect(&self.issuers.people()?.address(&seed, &people::state(&seed)).await?)?;
-        response.headers_mut().append(SET_COOKIE, SEED.set(&seed));
+        let secret = SEED.find(&self.head.headers).filter(|known| is_secret(known)).map_or_else(new_secret, str::to_owned);
+        let (seed, state) = seed_and_state(&secret, &request_id());
+        let address = self.issuers.people()?.address(&seed, &state).await?;
+        let asks_again = self.head.uri.query() == Some(ASK_AGAIN);
+        let mut response = redirect(&if asks_again { format!("{address}&{ASK_AGAIN}") } else { address })?;
+        response.headers_mut().append(SET_COOKIE, SEED.set(&secret));
         Ok(response)
     }
 
@@ -97,16 +103,17 @@ impl LoginRequest<'_> {
         if let Some(port) = field("state").and_then(|state| state.strip_prefix(PORT_STATE)?.split_once('.')?.0.parse::<u16>().ok()) {
             return Ok(redirect(&format!("http://127.0.0.1:{port}/?{query}"))?);
         }
-        let Some(seed) = SEED.find(&self.head.headers).filter(|seed| field("state") == Some(people::state(seed).as_str())) else {
+        let begun = SEED.find(&self.head.headers).zip(field("state").and_then(|state| state.split_once('.')));
+        let begun = begun.map(|(secret, (id, _))| seed_and_state(secret, id));
+        let Some((seed, _)) = begun.filter(|(_, state)| field("state") == Some(state)) else {
             return Err(refused("this browser has not begun this login, or has taken too long".to_owned()).into());
         };
         let code =
             field("code").ok_or_else(|| refused(refusal_of_provider(field("error").unwrap_or("no code"), field("error_description"))))?;
-        let caller = provider.by_browser(code, seed).await?;
+        let caller = provider.by_browser(code, &seed).await?;
         let (secret, _) = self.grants.begin(&caller, PERSON_LIFE).await?;
         let mut response = redirect("/")?;
         response.headers_mut().append(SET_COOKIE, SESSION.set(&secret));
-        response.headers_mut().append(SET_COOKIE, SEED.remove());
         Ok(response)
     }
 
@@ -155,9 +162,17 @@ impl LoginRequest<'_> {
     /// A refusal for a person who has followed a link.
     fn as_text(&self, problem: &Problem) -> Result<Response<Body>, Problem> {
         info!(error = problem.message, "a browser's login failed");
-        let origin = &self.issuers.people()?.registration.origin;
-        Ok(respond(problem.status, TEXT, format!("The login has failed: {}.\n\nTry again at {origin}{LOGIN_PATH}\n", problem.message)))
+        let (why, again) = (&problem.message, format!("{}{LOGIN_PATH}", self.issuers.people()?.registration.origin));
+        let text = format!("The login has failed: {why}.\n\nTry again at {again}\nFor another account, open {again}?{ASK_AGAIN}\n");
+        Ok(respond(problem.status, TEXT, text))
     }
+}
+
+/// All tabs of a browser share the secret in its cookie. Each of their logins has its own id, and so its own seed.
+fn seed_and_state(secret: &str, id: &str) -> (String, String) {
+    let seed = format!("{secret} {id}");
+    let state = format!("{id}.{}", people::state(&seed));
+    (seed, state)
 }
 
 fn json(answer: &impl Serialize) -> Result<Response<Body>, Problem> {

@@ -66,6 +66,15 @@ impl Provider {
         Self { issuer, fetch, cache: Mutex::default(), turn: Semaphore::new(1) }
     }
 
+    /// Takes the keys that an earlier version of the settings has read from the same issuer, who may be down now.
+    pub(crate) fn inherit(&self, earlier: &Self) {
+        if (&self.issuer.url, &self.issuer.authorities) == (&earlier.issuer.url, &earlier.issuer.authorities)
+            && let Some(published) = earlier.younger_than(MAX_AGE)
+        {
+            self.cache().published = Some(published);
+        }
+    }
+
     /// The claims of a JWT that this provider has signed.
     pub(crate) async fn signed<'a>(&self, jwt: &'a Jwt<'_>) -> Result<&'a Claims, ApiError> {
         let claims = match &self.issuer.keys {
@@ -73,7 +82,10 @@ impl Provider {
             None => match jwt.signed_by(&self.published().await?.keys) {
                 Ok(claims) => Ok(claims),
                 // The provider may have a new key.
-                Err(_) => jwt.signed_by(&self.read_again().await?.keys),
+                Err(_) => match (jwt.signed_by(&self.read_again().await?.keys), self.problem()) {
+                    (Err(_), Some(problem)) => return Err(self.failure(&problem)),
+                    (result, _) => result,
+                },
             },
         };
         claims.map_err(|invalid| self.refusal(&invalid))
@@ -89,7 +101,7 @@ impl Provider {
         }
     }
 
-    async fn read_again(&self) -> Result<Arc<Published>, ApiError> {
+    pub(crate) async fn read_again(&self) -> Result<Arc<Published>, ApiError> {
         let _turn = self.turn.acquire().await;
         let is_due = self.cache().last_read.as_ref().is_none_or(|(ended, _)| ended.elapsed() >= MIN_READ_PAUSE);
         if is_due {
@@ -103,10 +115,12 @@ impl Provider {
             cache.last_read = Some((Instant::now(), result.as_ref().err().cloned()));
             cache.published = result.ok().or(cache.published.take());
         }
-        self.younger_than(MAX_AGE).ok_or_else(|| {
-            let problem = self.cache().last_read.clone().and_then(|(_, problem)| problem);
-            self.failure(problem.as_deref().unwrap_or("its keys are not read yet"))
-        })
+        self.younger_than(MAX_AGE).ok_or_else(|| self.failure(self.problem().as_deref().unwrap_or("its keys are not read yet")))
+    }
+
+    /// Why the last read has failed.
+    fn problem(&self) -> Option<String> {
+        self.cache().last_read.clone().and_then(|(_, problem)| problem)
     }
 
     async fn read(&self) -> Result<Published, String> {

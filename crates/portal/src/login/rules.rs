@@ -57,8 +57,7 @@ impl Mapping {
         }
         let name = match &self.program {
             Some(program) => format!("{LOGIN_PREFIX}{program}/{}", escaped(name, "-.@:/")),
-            // A person's name has no slash, so it never equals a program's name.
-            None => format!("{LOGIN_PREFIX}{}", escaped(name, "-.@:")),
+            None => format!("{LOGIN_PREFIX}{}", name_of_person(name)),
         };
         let caller = Caller::new(role, &name, Vec::from_iter(owners)).ok().filter(|caller| caller.login_creator().is_ok());
         caller.ok_or_else(|| format!("the claim `{name_claim}` is too long for a name; set `{setting}.nameClaim` to a shorter claim"))
@@ -113,6 +112,12 @@ fn has(claims: &Claims, claim: &str, wanted: &str) -> bool {
 
 fn names(claims: &Claims) -> String {
     shown(Some(&claims.keys().map(String::as_str).collect()))
+}
+
+/// The name for the value of a person's claim. It has no slash, so it never equals a program's name.
+#[must_use]
+pub fn name_of_person(claim: &str) -> String {
+    escaped(claim, "-.@:")
 }
 
 /// Writes each byte that a name cannot contain as `_` and two hexadecimal digits. Different texts stay different.

@@ -154,8 +154,11 @@ fn rules(setting: &str, written: Vec<WrittenRule>) -> Result<Vec<Rule>, String> 
 
 impl WrittenRule {
     fn checked(self) -> Result<Rule, String> {
-        if self.claims.is_empty() {
-            return Err("`claims` is empty, so the rule would match everyone who has an account at the provider".to_owned());
+        if self.claims.keys().all(|claim| ["iss", "aud"].contains(&claim.as_str())) {
+            return Err("`claims` needs a claim other than `iss` and `aud`, or the rule would match everyone at the provider".to_owned());
+        }
+        if let Some((claim, _)) = self.claims.iter().find(|(_, value)| value.contains('*')) {
+            return Err(format!("the value of `{claim}` has a `*`, but rules have no wildcards: match another claim, or add more rules"));
         }
         let Some(role) = TOKEN_ROLES.into_iter().find(|role| role.as_str() == self.role) else {
             return Err(format!("`role` is {:?}; it must be client, viewer or operator. Admins use certificates", self.role));
@@ -250,6 +253,8 @@ programs:
             ("role: client", "role: operator", "only a client can be limited"),
             ("role: viewer", "role: admin", "`programs[0].rules[0]`: `role` is \"admin\""),
             ("{sub: main}", "{}", "would match everyone"),
+            ("{sub: main}", "{aud: roadstead}", "would match everyone"),
+            ("{sub: main}", "{sub: 'repo:acme/*'}", "no wildcards"),
             ("https://login", "http://login", "`people.issuer`"),
             (":443/", "/roadstead", "`url`: \"https://Portal.example.com/roadstead\" has a path"),
             ("url: https://Portal.example.com:443/", "", "`people` needs `url`"),
