@@ -1,7 +1,8 @@
 //! Compares the routes of the fleet with the existing `DNSEndpoint` objects.
 //!
 //! Each object records the history of the service in which its name had a route. A restored or replaced service has another history, and
-//! may not know tenants that still run. So only an object of the present history is ever deleted.
+//! may not know tenants that still run. So only an object of the present history is ever deleted, and a route from the service's backup
+//! never replaces the record of a later route. Another zone counts as another history, so that a mistyped zone deletes nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -14,6 +15,8 @@ use crate::objects::text;
 /// The label that selects the objects of the export, with its value.
 pub(super) const MANAGED_BY: (&str, &str) = ("app.kubernetes.io/managed-by", "roadstead-dns");
 const HISTORY: &str = "roadstead.dev/history";
+const TENANT: &str = "roadstead.dev/tenant";
+const EPOCH: &str = "roadstead.dev/epoch";
 /// Leaves room for the digest in an object's name.
 const MAX_READABLE_CHARS: usize = 40;
 
@@ -23,6 +26,16 @@ pub struct Records {
     /// The list `spec.endpoints`, as JSON text.
     endpoints: String,
     history: String,
+    /// Those of the route.
+    tenant: String,
+    epoch: Epoch,
+}
+
+/// An incarnation of the service, and an index of its log.
+type Epoch = (u64, u64);
+
+pub(super) fn epoch_of(route: &v1::Route) -> Epoch {
+    route.epoch.map(|epoch| (epoch.incarnation.into(), epoch.index)).unwrap_or_default()
 }
 
 impl Records {
@@ -30,13 +43,16 @@ impl Records {
     pub(super) fn read(object: &Value) -> Option<(String, Self)> {
         let (endpoints, metadata) = (&object["spec"]["endpoints"], &object["metadata"]);
         let dns_name = endpoints[0]["dnsName"].as_str().filter(|dns_name| metadata["name"] == object_name(dns_name))?;
-        Some((dns_name.to_owned(), Self { endpoints: endpoints.to_string(), history: text(&metadata["annotations"][HISTORY]).to_owned() }))
+        let [history, tenant, epoch] = [HISTORY, TENANT, EPOCH].map(|key| text(&metadata["annotations"][key]).to_owned());
+        let epoch = epoch.split_once('.').and_then(|(incarnation, index)| incarnation.parse().ok().zip(index.parse().ok()));
+        Some((dns_name.to_owned(), Self { endpoints: endpoints.to_string(), history, tenant, epoch: epoch.unwrap_or_default() }))
     }
 
     pub(super) fn manifest(&self, dns_name: &str) -> Value {
+        let annotations = json!({HISTORY: self.history, TENANT: self.tenant, EPOCH: format!("{}.{}", self.epoch.0, self.epoch.1)});
         json!({
             "apiVersion": "externaldns.k8s.io/v1alpha1", "kind": "DNSEndpoint",
-            "metadata": {"name": object_name(dns_name), "labels": {(MANAGED_BY.0): MANAGED_BY.1}, "annotations": {HISTORY: self.history}},
+            "metadata": {"name": object_name(dns_name), "labels": {(MANAGED_BY.0): MANAGED_BY.1}, "annotations": annotations},
             "spec": {"endpoints": serde_json::from_str::<Value>(&self.endpoints).unwrap_or_default()},
         })
     }
@@ -70,7 +86,7 @@ pub enum Left {
     Reserved,
     /// The tenant's cluster has reported no address.
     NoAddress,
-    /// The name had a route before the service was restored or replaced.
+    /// The name had a route that the restored or replaced service does not know.
     OfOtherHistory,
 }
 
@@ -83,17 +99,23 @@ pub struct Plan {
 }
 
 impl Zone {
-    /// `routes` must be all routes of the service in `history`, by their hostnames.
-    pub(super) fn plan(&self, routes: &BTreeMap<String, v1::Route>, existing: &BTreeMap<String, Records>, history: &str) -> Plan {
+    /// `routes` must be all routes of this service and incarnation, by their hostnames.
+    pub(super) fn plan(
+        &self,
+        routes: &BTreeMap<String, v1::Route>,
+        existing: &BTreeMap<String, Records>,
+        (service, incarnation): &(String, u64),
+    ) -> Plan {
+        let history = format!("{service}.{incarnation} {}", self.name);
         let (mut plan, mut wanted, suffix) = (Plan::default(), BTreeMap::new(), format!(".{}", self.name));
         for (hostname, route) in routes {
             let stable = format!("{}{suffix}", route.tenant);
             if *hostname != stable && (hostname.ends_with(&suffix) || *hostname == self.name) {
                 plan.left.insert((Left::Reserved, hostname.clone()));
             } else {
-                wanted.insert(hostname.clone(), &route.addresses);
+                wanted.insert(hostname.clone(), route);
             }
-            wanted.insert(stable, &route.addresses);
+            wanted.insert(stable, route);
         }
         for (name, records) in existing.iter().filter(|(name, _)| !wanted.contains_key(*name)) {
             if records.history == history {
@@ -102,9 +124,13 @@ impl Zone {
                 plan.left.insert((Left::OfOtherHistory, name.clone()));
             }
         }
-        for (name, addresses) in wanted {
-            let records = Records { endpoints: self.endpoints(&name, addresses).to_string(), history: history.to_owned() };
-            if addresses.is_empty() {
+        for (name, route) in wanted {
+            let (endpoints, epoch) = (self.endpoints(&name, &route.addresses).to_string(), epoch_of(route));
+            let records = Records { endpoints, history: history.clone(), tenant: route.tenant.clone(), epoch };
+            let is_later = |it: &Records| it.history != history && (it.tenant != route.tenant || it.epoch > epoch);
+            if epoch.0 < *incarnation && existing.get(&name).is_some_and(is_later) {
+                plan.left.insert((Left::OfOtherHistory, name));
+            } else if route.addresses.is_empty() {
                 plan.left.insert((Left::NoAddress, name));
             } else if existing.get(&name) != Some(&records) {
                 plan.changes.push((name, Some(records)));
@@ -133,16 +159,20 @@ impl Zone {
 mod tests {
     use super::*;
 
-    fn plan(routes: &[(&str, &str, &str)], existing: &BTreeMap<String, Records>, history: &str) -> Plan {
+    fn plan(routes: &[(&str, &str, &str)], existing: &BTreeMap<String, Records>, incarnation: u64) -> Plan {
         let route = |&(hostname, tenant, addresses): &(&str, &str, &str)| {
             let addresses = addresses.split_terminator(',').map(str::to_owned).collect();
             (hostname.to_owned(), v1::Route { tenant: tenant.to_owned(), addresses, ..Default::default() })
         };
-        Zone { name: "fleet.example".to_owned(), ttl_s: 60 }.plan(&routes.iter().map(route).collect(), existing, history)
+        Zone { name: "fleet.example".to_owned(), ttl_s: 60 }.plan(
+            &routes.iter().map(route).collect(),
+            existing,
+            &("service".to_owned(), incarnation),
+        )
     }
 
     fn written(routes: &[(&str, &str, &str)]) -> BTreeMap<String, Records> {
-        let changes = plan(routes, &BTreeMap::new(), "1").changes;
+        let changes = plan(routes, &BTreeMap::new(), 1).changes;
         changes.into_iter().map(|(name, records)| Records::read(&records.unwrap().manifest(&name)).unwrap()).collect()
     }
 
@@ -156,17 +186,27 @@ mod tests {
             let endpoints: Vec<Value> = serde_json::from_str(&objects["shop.fleet.example"].endpoints).unwrap();
             let found = endpoints.iter().map(|it| format!("{} {}", text(&it["recordType"]), text(&it["targets"][0])));
             assert_eq!(Vec::from_iter(found).join(","), expected);
-            assert_eq!(plan(&[("shop.example", "shop", addresses)], &objects, "1"), Plan::default());
+            assert_eq!(plan(&[("shop.example", "shop", addresses)], &objects, 1), Plan::default());
         }
     }
 
     #[test]
     fn records_go_only_with_a_route_of_the_same_history() {
         let existing = written(&[("shop.example", "shop", "192.0.2.1")]);
-        assert_eq!(plan(&[], &existing, "1").changes, ["shop.example", "shop.fleet.example"].map(|name| (name.to_owned(), None)));
-        for kept in [plan(&[], &existing, "2"), plan(&[("shop.example", "shop", "")], &existing, "1")] {
+        assert_eq!(plan(&[], &existing, 1).changes, ["shop.example", "shop.fleet.example"].map(|name| (name.to_owned(), None)));
+        for kept in [plan(&[], &existing, 2), plan(&[("shop.example", "shop", "")], &existing, 1)] {
             assert_eq!((kept.changes.len(), kept.left.len()), (0, 2));
         }
+    }
+
+    #[test]
+    fn a_route_from_a_backup_replaces_no_record_of_another_tenant_or_a_later_epoch() {
+        let changed = |route, existing: &_| Vec::from_iter(plan(&[route], existing, 2).changes.into_iter().map(|(name, _)| name));
+        let mut existing = written(&[("shop.example", "new", "192.0.2.1")]);
+        assert_eq!(changed(("shop.example", "old", "192.0.2.2"), &existing), ["old.fleet.example"]);
+        assert_eq!(changed(("shop.example", "new", "192.0.2.2"), &existing), ["new.fleet.example", "shop.example"]);
+        existing.values_mut().for_each(|records| records.epoch = (1, 7));
+        assert_eq!(changed(("shop.example", "new", "192.0.2.2"), &existing), [""; 0]);
     }
 
     #[test]

@@ -9,7 +9,7 @@ use roadstead_client::{Client, ErrorKind, send};
 use serde_json::json;
 use tonic::Streaming;
 
-use super::plan::{MANAGED_BY, Plan, Records, Zone, change_line, object_name};
+use super::plan::{MANAGED_BY, Plan, Records, Zone, change_line, epoch_of, object_name};
 use crate::error::Error;
 use crate::kube_api::failed;
 
@@ -24,7 +24,7 @@ pub struct Writer {
     zone: Zone,
     stream: Streaming<v1::WatchRoutesResponse>,
     /// The id of the service, and its incarnation.
-    history: String,
+    history: (String, u64),
     routes: BTreeMap<String, v1::Route>,
     /// The events of a revision that is not complete yet.
     partial: Vec<v1::RouteEvent>,
@@ -48,7 +48,7 @@ impl Writer {
         let request = v1::WatchRoutesRequest { with_initial_state: true, after: None };
         let stream = send!(service, "watch the routes", placement, watch_routes, request)?;
         let incarnation = status.applied.unwrap_or_default().incarnation;
-        let history = format!("{}.{incarnation}", status.group_id);
+        let history = (status.group_id, incarnation.into());
         let mut writer = Self { api, zone, stream, history, routes: BTreeMap::new(), partial: Vec::new(), existing };
         loop {
             let message = writer.next_message().await?;
@@ -76,12 +76,11 @@ impl Writer {
         let has_changes = !events.is_empty();
         for event in events {
             let (is_deleted, route) = (event.r#type() == v1::route_event::Type::Deleted, event.route.unwrap_or_default());
-            let epoch = |route: &v1::Route| route.epoch.map(|epoch| (epoch.incarnation, epoch.index));
             // Two tenants of one owner may list the same hostname.
             let other = self.routes.get(&route.hostname).filter(|known| known.tenant != route.tenant);
             match (is_deleted, other) {
                 (true, None) => _ = self.routes.remove(&route.hostname),
-                (false, other) if other.is_none_or(|other| epoch(other) <= epoch(&route)) => {
+                (false, other) if other.is_none_or(|other| epoch_of(other) <= epoch_of(&route)) => {
                     self.routes.insert(route.hostname.clone(), route);
                 }
                 _ => {}

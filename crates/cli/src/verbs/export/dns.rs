@@ -112,7 +112,7 @@ impl Dns {
                 Left::Reserved => "gets no record, because the zone is only for the tenants' stable names",
                 Left::NoAddress => "is not changed, because its cluster has reported no address: see `roadstead get routes`",
                 Left::OfOtherHistory => &format!(
-                    "is kept, although the restored or new service has no route for it. If its tenant is gone, delete dnsendpoint/{}",
+                    "is kept, although the restored or new service does not know its route, or --zone has changed. If it is no longer needed, delete dnsendpoint/{}",
                     object_name(name)
                 ),
             };
