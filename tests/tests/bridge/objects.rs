@@ -93,7 +93,17 @@ async fn an_exported_tenant_is_taken_over_unchanged(world: &Bridged) -> Result<(
     let (after, mut expected) = (until_tenant(world, "old", |it| mark_of(it).is_some()).await?, before.spec.unwrap_or_default());
     expected.labels.insert("roadstead.dev/bridge".to_owned(), SHOPS.to_owned());
     ensure!(after.uid == before.uid && after.spec == Some(expected), "{after:?}");
-    Ok(())
+
+    let mut copy = object(SHOPS, "renamed", "initech");
+    copy["spec"]["hostnames"] = json!(["old.example"]);
+    world.apply(&[copy])?;
+    ensure!(message(&world.until_reason(SHOPS, "renamed", "Refused").await?).contains("the tenant old has the hostname"));
+    world.kubectl("-n shops delete tenant renamed")?;
+
+    let class = world.write("large.yaml", &world.roadstead("get class shop -o yaml")?.replace("name: shop\n", "name: large\n"))?;
+    world.roadstead(&format!("apply -f {class}"))?;
+    world.kubectl(r#"-n shops patch tenant old --type=merge --patch={"spec":{"class":"large"}}"#)?;
+    until_tenant(world, "old", |it| it.spec.as_ref().is_some_and(|spec| spec.class == "large")).await.map(drop)
 }
 
 async fn only_a_confirmed_deletion_deletes(world: &mut Bridged) -> Result<()> {

@@ -59,8 +59,17 @@ async fn the_service_is_down(world: &mut Bridged) -> Result<()> {
     world.group.kill(1)?;
     world.apply(&[object(TEAM, "patient", "acme")])?;
     world.until_reason(TEAM, "patient", "ServiceUnavailable").await?;
+    for (number, change) in ["delete tenant first --wait=false", "annotate tenant first roadstead.dev/confirm-deletion-"].iter().enumerate()
+    {
+        world.kubectl(&format!("-n team {change}"))?;
+        // The bridge sees changes in their order.
+        let later = format!("later-{number}");
+        world.apply(&[object(TEAM, &later, "stranger")])?;
+        world.until_reason(TEAM, &later, "OwnerNotAllowed").await?;
+    }
     world.group.start_replica(1)?;
     world.until_reason(TEAM, "patient", "InProgress").await?;
+    world.kubectl("-n team wait tenant/first --for=delete --timeout=300s")?;
     check_none_is_deleted(world, 5).await
 }
 
@@ -70,12 +79,20 @@ async fn the_service_forgets_a_tenant(world: &Bridged) -> Result<()> {
     let mut changed = object(TEAM, "third", "acme");
     changed["spec"]["priority"] = json!(7);
     let has_change = |tenant: &v1::Tenant| tenant.spec.as_ref().is_some_and(|spec| spec.priority == 7);
-    world.apply(&[changed, object(TEAM, "forgotten", "acme")])?;
-    world.until_reason(TEAM, "forgotten", "InProgress").await?;
+    world.apply(&[changed, object(TEAM, "forgotten", "acme"), confirmed(object(TEAM, "leaving", "acme"))])?;
+    for name in ["forgotten", "leaving"] {
+        world.until_reason(TEAM, name, "InProgress").await?;
+    }
     until_tenant(world, "third", has_change).await?;
     world.roadstead(&format!("admin restore {backup} --i-know"))?;
+    // Until the clusters have reported, nobody knows whether these two tenants still run.
+    world.kubectl("-n team delete tenant leaving --wait=false")?;
+    world.until_reason(TEAM, "leaving", "ServiceUnavailable").await?;
+    let reason = world.kubectl("-n team get tenant forgotten -o jsonpath={.status.conditions[0].reason}")?;
+    ensure!(reason != "Missing", "the bridge trusts the backup too early");
     report_everything(world).await?;
     world.until_reason(TEAM, "forgotten", "Missing").await?;
+    world.kubectl("-n team wait tenant/leaving --for=delete --timeout=300s")?;
     until_tenant(world, "third", has_change).await?;
     check_none_is_deleted(world, 5).await
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use kube::api::{Api, ApiResource, DynamicObject, GroupVersionKind, Patch, PatchParams, PostParams};
 use roadstead_api::v1;
+use roadstead_api::v1::wait_tenants_request::Goal;
 use roadstead_client::{Client, ErrorKind, request_id, send};
 use roadstead_wire::tenant_state::is_deleted;
 use serde_json::{Value, json};
@@ -33,6 +34,7 @@ fn core(kind: &str) -> ApiResource {
 
 impl Calls {
     pub(super) async fn place(&self, service: &Client, spec: v1::TenantSpec) -> Result<(), Error> {
+        self.check_hostnames(service, &spec).await?;
         let name = self.object.key.name.clone();
         let request = v1::PlaceTenantRequest { request_id: request_id(), name, spec: Some(spec), ..Default::default() };
         send!(service, "create the tenant", placement, place_tenant, request)?;
@@ -43,14 +45,40 @@ impl Calls {
     pub(super) async fn update(
         &self,
         service: &Client,
-        spec: v1::TenantSpec,
+        mut spec: v1::TenantSpec,
         expected_revision: Option<v1::Revision>,
     ) -> Result<(), Error> {
+        self.check_hostnames(service, &spec).await?;
+        // The object names another class, without a version.
+        if spec.version.is_empty() {
+            let mut current = send!(service, "list the classes", fleet, list_classes, v1::ListClassesRequest::default())?.current_versions;
+            spec.version =
+                current.remove(&spec.class).ok_or_else(|| Error::invalid(format!("the class {} has no current version", spec.class)))?;
+        }
         let (request_id, name) = (request_id(), self.object.key.name.clone());
         let request = v1::UpdateTenantRequest { request_id, name, spec: Some(spec), expected_revision, ..Default::default() };
         let warnings = send!(service, "update the tenant", placement, update_tenant, request)?.warnings;
         let message = [vec!["the tenant has got the object's spec".to_owned()], warnings.clone()].concat().join("; ");
         self.record("Updated", !warnings.is_empty(), &message).await;
+        Ok(())
+    }
+
+    /// The service lets tenants of one owner share a hostname, and routes it to the newest. So a copied or renamed object would take a
+    /// customer's traffic to an empty tenant.
+    async fn check_hostnames(&self, service: &Client, spec: &v1::TenantSpec) -> Result<(), Error> {
+        for hostname in &spec.hostnames {
+            let filter = format!("hostname = \"{hostname}\" AND owner = \"{}\"", spec.owner);
+            let mut holders = match service.tenants(&filter, false, usize::MAX).await {
+                // The change itself gets the better message.
+                Err(error) if error.kind() == ErrorKind::Invalid => continue,
+                found => found?,
+            };
+            holders.retain(|tenant| !is_deleted(tenant));
+            if let Some(other) = holders.first().filter(|_| holders.iter().all(|tenant| tenant.name != self.object.key.name)) {
+                let next = "Remove it there first. A tenant cannot be renamed: a new name is a new, empty tenant";
+                return Err(Error::invalid(format!("the tenant {} has the hostname {hostname}. {next}", other.name)));
+            }
+        }
         Ok(())
     }
 
@@ -82,7 +110,10 @@ impl Calls {
             }
         }
         let tenant = match service.tenant(&name, false).await {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Err("the placement service does not know it".to_owned())),
+            Err(error) if error.kind() == ErrorKind::NotFound => {
+                self.check_is_gone(service).await?;
+                return Ok(Err("the placement service does not know it".to_owned()));
+            }
             found => found?,
         };
         let is_allowed = tenant.spec.as_ref().is_some_and(|spec| self.owners.allows(&spec.owner));
@@ -95,6 +126,19 @@ impl Calls {
         let began = object.deleted.unwrap_or_default().as_second();
         let is_undone = events.iter().any(|event| event.kind == "undeleted" && event.time.is_some_and(|time| time.seconds > began));
         Ok(if is_undone { Err("it was undeleted since".to_owned()) } else { Ok(tenant) })
+    }
+
+    /// A tenant that a restore has undone may still run.
+    async fn check_is_gone(&self, service: &Client) -> Result<(), Error> {
+        if self.object.status.uid.is_none() {
+            return Ok(());
+        }
+        let verdict = verdicts(service, vec![self.object.key.name.clone()], Goal::Deleted).await?.pop().unwrap_or_default();
+        match verdict.result() {
+            v1::verdict::Result::Reached => Ok(()),
+            v1::verdict::Result::Failed => Err(Error::failed(verdict.message)),
+            _ => Err(Error::new(ErrorKind::Unavailable, verdict.message)),
+        }
     }
 
     /// What an object shows after a failed call. `None` after a conflict, which the next change in the watch explains.
@@ -112,7 +156,11 @@ impl Calls {
             ErrorKind::Conflict => return None,
             ErrorKind::Unavailable => Readiness::new(Reason::ServiceUnavailable, message),
             _ if self.object.deleted.is_some() => {
-                Readiness::new(Reason::Refused, format!("{message}. To keep the tenant, remove the annotation {CONFIRM_DELETION}"))
+                let next = "The spec of a deleted object has no effect, so change the tenant with `roadstead`";
+                Readiness::new(Reason::Refused, format!("{message}. {next}. To keep the tenant, remove the annotation {CONFIRM_DELETION}"))
+            }
+            _ if let Some(present) = self.object.replaced_by() => {
+                Readiness::new(Reason::Refused, format!("to keep {present}, write it in `spec.class`, or name no version there: {message}"))
             }
             ErrorKind::Failed | ErrorKind::Invalid | ErrorKind::NotFound | ErrorKind::Permission => {
                 Readiness::new(Reason::Refused, message)
@@ -171,8 +219,9 @@ fn params() -> PatchParams {
 }
 
 /// The service's present verdicts about tenants, in the order of their names in the request.
-pub(super) async fn verdicts(service: &Client, names: Vec<String>) -> Result<Vec<v1::Verdict>, roadstead_client::Error> {
+pub(super) async fn verdicts(service: &Client, names: Vec<String>, goal: Goal) -> Result<Vec<v1::Verdict>, roadstead_client::Error> {
     debug!(tenants = names.len(), "asking for verdicts");
-    let request = v1::WaitTenantsRequest { names, timeout: Some(prost_types::Duration::default()), ..Default::default() };
+    let request =
+        v1::WaitTenantsRequest { names, goal: goal.into(), timeout: Some(prost_types::Duration::default()), ..Default::default() };
     Ok(send!(service, "ask for verdicts", placement, wait_tenants, request)?.verdicts)
 }

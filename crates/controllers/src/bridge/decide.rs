@@ -44,7 +44,7 @@ pub(super) struct Facts<'a> {
     pub(super) service: &'a Service,
     /// The tenant with the object's name.
     pub(super) tenant: Option<&'a v1::Tenant>,
-    /// Whether the namespace that has marked this tenant still has an object for it.
+    /// Whether another namespace has marked this tenant, and still has an object for it.
     pub(super) has_holder: bool,
     pub(super) is_cluster_silent: bool,
     pub(super) results: &'a Results,
@@ -81,7 +81,11 @@ impl Facts<'_> {
         let Some(tenant) = self.tenant else {
             if object.status.uid.is_some() {
                 let next = "If a restore has made it an orphan, take it back. For a new, empty tenant, create this object again";
-                return self.show(Reason::Missing, format!("the placement service no longer has this tenant. {next}"));
+                let cause = declared.spec.deadline.as_ref().map_or("", |_| ", whose `deadline` may have passed");
+                return self.show(Reason::Missing, format!("the placement service no longer has this tenant{cause}. {next}"));
+            }
+            if object.takes_over {
+                return self.show(Reason::Missing, format!("there is no tenant to take over. For a new, empty tenant, remove {TAKE_OVER}"));
             }
             return self.ask(Step::Place(declared.change(&object.key, None).filter(|_| !self.results.is_accepted)?));
         };
@@ -123,7 +127,9 @@ impl Facts<'_> {
             && status.uid.as_ref() == Some(&tenant.uid)
             && status.ready().is_some_and(|ready| ready.reason.is_ready());
         if has_desired_state(tenant) && (was_ready || !reached.reason.is_ready()) {
-            return self.show(reached.reason, reached.message);
+            let is_misplaced = tenant.status.as_ref().is_some_and(|status| status.misplaced);
+            let remark = if is_misplaced { ". Its cluster does not meet its constraints: an operator must move it" } else { "" };
+            return self.show(reached.reason, reached.message + remark);
         }
         self.ask(Step::Judge)
     }
@@ -239,6 +245,26 @@ mod tests {
     fn an_object_creates_only_one_tenant() {
         assert!(matches!(Case { tenant: None, ..Case::new() }.step(), Some(Step::Place(_))));
         assert_eq!(Case { tenant: None, ..Case::ready() }.write(), Reason::Missing);
+        let mut case = Case { tenant: None, ..Case::new() };
+        case.object.takes_over = true;
+        assert_eq!(case.write(), Reason::Missing);
+    }
+
+    #[test]
+    fn an_earlier_tenant_with_the_name_needs_a_take_over() {
+        let mut case = Case::ready();
+        case.tenant.as_mut().unwrap().uid = "0".to_owned();
+        assert_eq!((case.write(), case.object.status.uid.as_deref()), (Reason::NameInUse, Some("1")));
+        case.object.takes_over = true;
+        assert_eq!(case.step(), Some(Step::Judge));
+    }
+
+    #[test]
+    fn a_misplaced_tenant_is_ready_and_says_so() {
+        let mut case = Case::ready();
+        case.status().misplaced = true;
+        assert_eq!(case.write(), Reason::Running);
+        assert!(case.object.status.ready().unwrap().message.contains("constraints"));
     }
 
     #[test]

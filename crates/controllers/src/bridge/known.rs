@@ -76,6 +76,11 @@ impl Known {
         self.tenants.get(name).map(|bytes| v1::Tenant::decode(&**bytes).expect("the bridge has encoded the tenant"))
     }
 
+    /// Whether the present version of an object asks for the same as an earlier version.
+    pub(super) fn still_asks(&self, earlier: &TenantObject) -> bool {
+        self.entries.get(&earlier.key).is_some_and(|entry| entry.object.asks_for_same(earlier))
+    }
+
     fn keys_named(&self, name: &str) -> Vec<Key> {
         let from = self.entries.range(Key { name: name.to_owned(), namespace: String::new() }..);
         from.map(|(key, _)| key).take_while(|key| key.name == name).cloned().collect()

@@ -67,6 +67,9 @@ impl TenantObject {
             found => Ok(found.is_some()),
         };
         let (confirms, takes_over) = (is_set(CONFIRM_DELETION, &key.name), is_set(TAKE_OVER, "true"));
+        let is_unknown = |key: &&String| key.starts_with("roadstead.dev/") && ![CONFIRM_DELETION, TAKE_OVER].contains(&key.as_str());
+        let unknown = object.annotations().keys().find(is_unknown);
+        let spelling = unknown.map_or(Ok(()), |key| Err(format!("unknown annotation {key}; use {CONFIRM_DELETION} or {TAKE_OVER}")));
         let status = object.data.as_object_mut().and_then(|fields| fields.remove("status")).unwrap_or_default();
         // A newer bridge may have written other conditions.
         let only_uid = || Status { uid: status["uid"].as_str().map(str::to_owned), ..Status::default() };
@@ -80,7 +83,7 @@ impl TenantObject {
             finalizers: metadata.finalizers.unwrap_or_default(),
             confirms_deletion: confirms == Ok(true),
             takes_over: takes_over == Ok(true),
-            declared: confirms.and(takes_over).and_then(|_| Declared::read(&key.name, object.data)).map(Box::new),
+            declared: confirms.and(takes_over).and(spelling).and_then(|()| Declared::read(&key.name, object.data)).map(Box::new),
             status: serde_json::from_value(status.clone()).unwrap_or_else(|_| only_uid()),
             key,
         }
@@ -96,9 +99,19 @@ impl TenantObject {
         self.uid == other.uid && order(self) == order(other)
     }
 
-    /// Whether a tenant belongs to this object. The UID counts if the label was removed, as by a restore of the service.
+    /// The tenant's class and version, if the object names another version of this class.
+    pub(super) fn replaced_by(&self) -> Option<&str> {
+        let (wanted, present) = (self.declared.as_ref().ok()?.spec.class.as_str(), self.status.class.as_deref()?);
+        (wanted != present && wanted.split_once('@')?.0 == present.split_once('@')?.0).then_some(present)
+    }
+
+    /// Whether a tenant belongs to this object. A restore of the service can remove the label, or bring back an earlier tenant with the name.
     pub(super) fn has(&self, tenant: &v1::Tenant) -> bool {
-        mark_of(tenant).map_or(self.status.uid.as_ref() == Some(&tenant.uid), |namespace| namespace == self.key.namespace)
+        let is_same = self.status.uid.as_ref().map(|uid| *uid == tenant.uid);
+        match mark_of(tenant) {
+            Some(namespace) => namespace == self.key.namespace && (is_same != Some(false) || self.takes_over),
+            None => is_same == Some(true),
+        }
     }
 }
 
@@ -150,6 +163,8 @@ pub fn mark_of(tenant: &v1::Tenant) -> Option<&str> {
 pub fn exported(tenant: &v1::Tenant, namespace: &str) -> Value {
     let mut stored = tenant.spec.clone().unwrap_or_default();
     stored.labels.remove(MARK);
+    // A deadline in the past would keep the file from creating the tenant again.
+    stored.deadline.take_if(|_| tenant.status.as_ref().is_some_and(|status| status.binding.is_some()));
     let mut spec = json!(TenantSpec { class: stored.class.clone(), namespace: None, ..TenantSpec::from(&stored) });
     if let Some(fields) = spec.as_object_mut() {
         fields.remove("desired");
@@ -182,9 +197,22 @@ mod tests {
             (json!({"metadata": {"name": "anvils"}, "spec": spec, "hostnames": []}), "unknown field `hostnames`"),
             (json!({"metadata": {"name": "anvils.example"}, "spec": spec}), "metadata.name"),
             (json!({"metadata": {"name": "anvils", "annotations": {CONFIRM_DELETION: "true"}}, "spec": spec}), "the value \"anvils\""),
+            (
+                json!({"metadata": {"name": "anvils", "annotations": {"roadstead.dev/takeover": "true"}}, "spec": spec}),
+                "unknown annotation",
+            ),
         ] {
             let object = read(object);
             assert!(object.declared.as_ref().is_err_and(|why| why.contains(expected)) && !object.confirms_deletion, "{object:?}");
+        }
+    }
+
+    #[test]
+    fn only_another_version_of_the_same_class_replaces_that_of_an_object() {
+        for (class, expected) in [("shop@1", Some("shop@2")), ("shop@2", None), ("shop", None), ("blog@1", None)] {
+            let mut object = read(json!({"metadata": {"name": "anvils"}, "spec": {"owner": "acme", "class": class}}));
+            object.status.class = Some("shop@2".to_owned());
+            assert_eq!(object.replaced_by(), expected, "{class}");
         }
     }
 

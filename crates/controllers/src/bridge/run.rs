@@ -1,15 +1,16 @@
 //! The bridge's loop: starts the next step of each changed object, and notes the results.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use kube::api::DynamicObject;
 use roadstead_api::v1;
+use roadstead_api::v1::wait_tenants_request::Goal;
 use roadstead_client::{Client, ErrorKind};
 use roadstead_wire::tenant_state::{MAX_AWAITED_NAMES, has_desired_state};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 use tracing::warn;
@@ -60,6 +61,8 @@ struct Work {
     /// The objects with a call in progress.
     busy: HashSet<Key>,
     calls: JoinSet<Done>,
+    /// The objects whose changes the client may still repeat. Dropping the sender ends the call.
+    changing: HashMap<Key, (Arc<TenantObject>, oneshot::Sender<Infallible>)>,
     timers: BTreeSet<(Instant, Key)>,
     unjudged: Queue,
     judging: Judging,
@@ -103,7 +106,11 @@ impl Bridge {
                     if let Input::Connected(client) = &input {
                         self.client = client.clone();
                     }
+                    let is_object = matches!(input, Input::Object(_));
                     self.known.take(input);
+                    if is_object {
+                        self.work.changing.retain(|_, (object, _)| self.known.still_asks(object));
+                    }
                 }
                 Some(done) = self.work.calls.join_next() => self.finish(done.expect("no call panics or is aborted")),
                 () = sleep_until(judging.unwrap_or_else(Instant::now)), if judging.is_some() => self.judge(),
@@ -133,7 +140,7 @@ impl Bridge {
             owners: &NamespaceOwners::of(&key.namespace, &self.owners),
             service: &known.service,
             tenant,
-            has_holder: holder.is_some_and(|holder| known.entries.contains_key(&holder)),
+            has_holder: holder.is_some_and(|holder| holder != *key && known.entries.contains_key(&holder)),
             is_cluster_silent: binding.is_some_and(|binding| known.silent_clusters.contains(&binding.cluster)),
             results: &entry.results,
             is_released: entry.is_released,
@@ -150,12 +157,12 @@ impl Bridge {
             None => self.work.unjudged.push(&key),
             Some(lane) if self.work.queues.begin(lane, &key) => {
                 let (object, owners) = (Arc::clone(&self.known.entries[&key].object), NamespaceOwners::of(&key.namespace, &self.owners));
-                self.work.calls.spawn(carry_out(
-                    Calls { kube: self.kube.clone(), object, owners },
-                    self.client.clone(),
-                    step,
-                    Instant::now(),
-                ));
+                let (wanted, withdrawn) = oneshot::channel();
+                if let Lane::Service = lane {
+                    self.work.changing.insert(key.clone(), (Arc::clone(&object), wanted));
+                }
+                let calls = Calls { kube: self.kube.clone(), object, owners };
+                self.work.calls.spawn(carry_out(calls, self.client.clone(), step, Instant::now(), withdrawn));
                 self.work.busy.insert(key);
             }
             Some(_) => {}
@@ -170,7 +177,7 @@ impl Bridge {
         if !keys.is_empty() {
             let (client, began) = (self.client.clone(), Instant::now());
             self.work.calls.spawn(async move {
-                let found = verdicts(&client, keys.iter().map(|key| key.name.clone()).collect()).await;
+                let found = verdicts(&client, keys.iter().map(|key| key.name.clone()).collect(), Goal::Unspecified).await;
                 Done::Judged(keys, began, found)
             });
         }
@@ -215,6 +222,7 @@ impl Bridge {
     fn end(&mut self, lane: Lane, key: &Key) {
         self.work.queues.end(lane);
         self.work.busy.remove(key);
+        self.work.changing.remove(key);
         self.known.changed.push(key);
     }
 
@@ -265,11 +273,20 @@ fn changes_unseen(tenant: &v1::Tenant, reason: Reason) -> bool {
     }
 }
 
-async fn carry_out(calls: Calls, service: Client, step: Step, began: Instant) -> Done {
+/// During an outage, the client repeats a change for many seconds. It must not arrive after the object has asked for something else.
+async fn unless(withdrawn: oneshot::Receiver<Infallible>, change: impl Future<Output = Result<(), Error>>) -> Result<(), Error> {
+    tokio::select! {
+        biased;
+        _ = withdrawn => Err(Error::new(ErrorKind::Conflict, "the object has changed")),
+        result = change => result,
+    }
+}
+
+async fn carry_out(calls: Calls, service: Client, step: Step, began: Instant, withdrawn: oneshot::Receiver<Infallible>) -> Done {
     let changed = match step.clone() {
-        Step::Place(spec) => calls.place(&service, spec).await,
-        Step::Update(spec, revision) => calls.update(&service, spec, revision).await,
-        Step::Delete => calls.delete(&service).await,
+        Step::Place(spec) => unless(withdrawn, calls.place(&service, spec)).await,
+        Step::Update(spec, revision) => unless(withdrawn, calls.update(&service, spec, revision)).await,
+        Step::Delete => unless(withdrawn, calls.delete(&service)).await,
         Step::Judge => unreachable!("verdicts have no lane"),
         Step::SetFinalizer(is_wanted) => {
             let written = calls.set_finalizer(is_wanted).await;

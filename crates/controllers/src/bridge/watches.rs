@@ -9,12 +9,13 @@ use kube::api::{Api, DynamicObject, Patch, PatchParams};
 use kube::runtime::watcher::{Config, Event};
 use roadstead_agent::watch_stream::{events, has_status};
 use roadstead_api::v1;
-use roadstead_client::Client;
+use roadstead_api::v1::wait_tenants_request::Goal;
 use roadstead_client::follow::{Follow, WatchUpdate};
+use roadstead_client::{Client, ErrorKind, request_id};
 use tokio::sync::mpsc::Sender;
 use tracing::warn;
 
-use super::calls::MANAGER;
+use super::calls::{MANAGER, verdicts};
 use super::definition::{self, definitions, resource};
 use crate::error::Error;
 use crate::kube_api::failed;
@@ -56,21 +57,34 @@ pub(super) async fn follow_fleet(connect: &dyn Fn() -> Result<Client, roadstead_
         let Err(error) = watch_fleet(connect, inputs).await;
         warn!(%error, "watch of the placement service ended");
         // After a restore, the service is there, but its history is not.
-        if !matches!(error, roadstead_client::Error::Compacted(_)) {
+        if !matches!(error.service.as_deref(), Some(roadstead_client::Error::Compacted(_))) {
             drop(inputs.send(Input::Disconnected(error.to_string())).await);
             tokio::time::sleep(PAUSE).await;
         }
     }
 }
 
-async fn watch_fleet(
-    connect: &dyn Fn() -> Result<Client, roadstead_client::Error>,
-    inputs: &Sender<Input>,
-) -> Result<Infallible, roadstead_client::Error> {
+async fn watch_fleet(connect: &dyn Fn() -> Result<Client, roadstead_client::Error>, inputs: &Sender<Input>) -> Result<Infallible, Error> {
     let (client, kinds) = (connect()?, vec![v1::WatchKind::Tenant.into(), v1::WatchKind::Cluster.into()]);
     let mut follow = Follow::new(client.clone(), v1::WatchRequest { kinds, with_initial_state: true, ..Default::default() });
-    drop(inputs.send(Input::Connected(client)).await);
+    check_is_current(&client).await?;
+    drop(inputs.send(Input::Connected(client.clone())).await);
     loop {
-        drop(inputs.send(Input::Fleet(follow.next().await?)).await);
+        let update = follow.next().await?;
+        if let WatchUpdate::InitialStateComplete(_) = update {
+            check_is_current(&client).await?;
+        }
+        drop(inputs.send(Input::Fleet(update)).await);
+    }
+}
+
+/// Until all clusters have reported after a restore, the service shows the tenants of its backup. A client may not read the service's
+/// status, but the verdict about an unused name says the same.
+async fn check_is_current(client: &Client) -> Result<(), Error> {
+    match verdicts(client, vec![format!("unused-{}", request_id())], Goal::Unspecified).await?.pop() {
+        Some(verdict) if verdict.reason() == v1::verdict::Reason::ServiceRestored => {
+            Err(Error::new(ErrorKind::Unavailable, verdict.message))
+        }
+        Some(_) | None => Ok(()),
     }
 }

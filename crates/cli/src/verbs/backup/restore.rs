@@ -3,6 +3,7 @@
 use clap::Args;
 use roadstead_api::v1;
 use roadstead_client::{Client, request_id, send};
+use roadstead_controllers::bridge::object::mark_of;
 use roadstead_core::model::is_obstacle_in;
 use roadstead_wire::backup::{store_problem, tenant_of_repository};
 
@@ -135,6 +136,9 @@ impl Restore {
         warnings.iter().chain(further).for_each(|warning| print_note!("warning: tenant/{name}: {warning}"));
         warn_if_live(name, &backup);
         warn_of_newer_copy(&tenant, &backup);
+        if let Some(namespace) = mark_of(&tenant).filter(|_| tenant.spec.as_ref().is_some_and(|spec| spec.version != *version)) {
+            print_note!("warning: tenant/{name}: if its object in the namespace {namespace} names a version, it gets that version again");
+        }
         if dry_run && !self.dry_run {
             return Err(Failure::failed("nothing was changed").hint(format!("to go on, add: --at {} --accept-loss", time(&backup))));
         }
