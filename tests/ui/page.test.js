@@ -61,8 +61,7 @@ test("clusters show their fill by resource, and can be searched and sorted", asy
   // 21 of 24 tenants: 16 stores and 5 ledgers. They request 188 of 320 cores, and 864 of 1,280 GiB.
   assert.deepEqual((await page.locator("tbody tr").first().locator(".meter").allInnerTexts()).slice(0, 3), ["87%", "58%", "67%"]);
   await picture(page, "clusters");
-  await page.keyboard.press("/");
-  await page.keyboard.type("eu-central");
+  await page.locator("main").getByRole("searchbox").fill("eu-central");
   assert.deepEqual(await untilRows(page, 2), ["fra-1", "fra-2"]);
 });
 

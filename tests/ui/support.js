@@ -130,7 +130,7 @@ export function testSupport({ fleet, errors, browser, page }) {
     await card("Status").getByText("in the namespace team-a").waitFor();
     for (const button of ["Hibernate…", "Delete…"]) {
       await press(page(), button);
-      assert.match(await page().getByRole("dialog").innerText(), /namespace team-a.*bridge will undo/);
+      assert.match(await page().getByRole("dialog").innerText(), /namespace team-a.*bridge will/);
       await confirm(page(), "Cancel");
     }
   });
@@ -163,12 +163,44 @@ export function testSupport({ fleet, errors, browser, page }) {
       .waitFor();
   });
 
+  test("a failover gives up no data that has a backup", async () => {
+    const { cluster } = (await fleet.get("tenant", "handbook")).status;
+    await enter(page(), (await fleet.run("plan", "failover", cluster, "-o", "name")).trim().replace("plan/", "/plans/"));
+    await press(page(), "Apply…");
+    await page().getByRole("dialog").getByText("--restore --recovery-key").waitFor();
+    assert.equal(await page().getByLabel("Give up the data").count(), 0);
+    await confirm(page(), "Cancel");
+    await press(page(), "Discard");
+    await untilState(page(), "Aborted");
+  });
+
+  test("a deletion says what happens to the volumes, and spares another tenant that has got the name", async () => {
+    await enter(page(), "/tenants/handbook");
+    await press(page(), "Delete…");
+    await page()
+      .getByRole("dialog")
+      .getByText(/Its volumes are kept for \d|at once and for good/)
+      .waitFor();
+    await page().route("**/ExplainTenant", async (route) => {
+      const real = await (await route.fetch()).json();
+      await route.fulfill({ json: { ...real, tenant: { ...real.tenant, uid: "another" } } });
+    });
+    await page().getByLabel("Type handbook to confirm").fill("handbook");
+    await page().getByRole("dialog").getByRole("button", { name: "Delete" }).click();
+    await page().getByRole("dialog").getByText("is now another tenant").waitFor();
+    await page().unrouteAll({ behavior: "wait" });
+    await confirm(page(), "Cancel");
+  });
+
   test("the remedy of a volume that is lost after a move is the old copy", async () => {
     await enter(page(), "/tenants/juniper-blog");
     await untilState(page(), "Moved");
     const { cluster } = (await fleet.get("tenant", "juniper-blog")).status;
     await loseVolume("juniper-blog");
     assert.deepEqual(await mainButton().allInnerTexts(), ["Start the old copy…"]);
+    await card("Status")
+      .getByText(/has an old copy from \d/)
+      .waitFor();
     await mainButton().click();
     await page().getByLabel("Type juniper-blog to confirm").fill("juniper-blog");
     await confirm(page(), "Start the old copy");
@@ -220,6 +252,9 @@ export function testSupport({ fleet, errors, browser, page }) {
     const real = await (await read).json();
     const trouble = (/** @type {string} */ kind, cause = "") => ({ trouble: { kind: `KIND_${kind}`, cause, why: "a message" } });
     const [placed, backup] = [{ phase: "PHASE_PLACED" }, real.tenant.status.backup];
+    const lostAfterMove = { ...placed, ...trouble("VOLUME_LOST"), oldCopies: [{ cluster: "fra-1", storageBytes: 1 }] };
+    const events = [{ kind: "switched", message: "", time: "2002-01-01T00:00:00Z" }];
+    await page().route("**/ListTenantEvents", (route) => route.fulfill({ json: { events } }));
     /** @type {[status: object, verdict: string, button?: string][]} */
     const states = [
       [{ clusterSilent: true }, "Unknown", "Open its cluster"],
@@ -228,6 +263,12 @@ export function testSupport({ fleet, errors, browser, page }) {
       [trouble("WAITS"), "May not answer", "Show the logs"],
       [{ ...placed, ...trouble("BLOCKED", "CAUSE_NOT_READY_IN_TIME") }, "Does not answer", "Show the logs"],
       [{ ...placed, ...trouble("VOLUME_LOST"), backup: undefined }, "Does not answer"],
+      [
+        { ...lostAfterMove, backup: { newest: { ...backup.newest, time: "2001-01-01T00:00:00Z" } } },
+        "Does not answer",
+        "Start the old copy…",
+      ],
+      [lostAfterMove, "Does not answer", "Restore…"],
       [{ ...placed, ...trouble("SECRET_LOST") }, "Does not answer", "Restore…"],
       [{ ...trouble("WARNING"), backup: { ...backup, error: "a message" } }, "Answers", "Back up now"],
       [
@@ -246,6 +287,7 @@ export function testSupport({ fleet, errors, browser, page }) {
       assert.deepEqual(shown, button ? [verdict, button] : [verdict], JSON.stringify(status));
       await page().unroute("**/ExplainTenant");
     }
+    await page().unroute("**/ListTenantEvents");
   });
 
   test("each role gets only the sections and buttons that it can use", async () => {

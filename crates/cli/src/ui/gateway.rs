@@ -49,7 +49,13 @@ impl Gateway {
             answer.transcode_from(&health).expect("the descriptors come from the same build");
             answer
         } else {
-            self.client.call(&in_words(method.name()), |services| send(services, method.clone(), request.clone())).await?
+            let sent = self.client.call(&in_words(method.name()), |services| send(services, method.clone(), request.clone())).await;
+            sent.map_err(|error| match &error {
+                roadstead_client::Error::Call { status, .. } if status.code() == tonic::Code::Unauthenticated => {
+                    Failure::from(error).hint("then start `roadstead ui` again")
+                }
+                _ => Failure::from(error),
+            })?
         };
         to_json(&answer).map_err(|error| Failure::failed(format!("cannot write JSON: {error}")))
     }

@@ -48,6 +48,7 @@ export function bytes(value) {
  * @param {number} value
  */
 export function amount(limit, value) {
+  if (limit === "cpu" && Math.abs(value) < 100) return `${Math.round(value) / 1000} cores`;
   if (limit === "cpu") return count(value / 1000, "core");
   return limit === "memory" || limit === "storage" ? bytes(value) : number(value);
 }

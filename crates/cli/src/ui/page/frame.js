@@ -55,7 +55,7 @@ export function frame(route, main) {
   const servers = identity.servers.join(", ");
   const footer = h(
     "footer",
-    h("p", h("strong", identity.name), ` · ${identity.role}`),
+    h("p", { title: identity.name }, `${identity.role} · `, h("strong", identity.name)),
     loginAddress ? signOutButton() : h("p.quiet", { title: servers }, servers),
     themeChoice(),
   );
@@ -70,7 +70,7 @@ export function restoreTheme() {
 
 function signOutButton() {
   const outcome = h("div");
-  const onclick = () => logOut().catch((/** @type {unknown} */ error) => show(outcome, problem(error)));
+  const onclick = () => logOut().catch((/** @type {unknown} */ error) => show(outcome, [problem(error), "You are still signed in."]));
   return h("div", h("button", { type: "button", onclick }, "Sign out"), outcome);
 }
 

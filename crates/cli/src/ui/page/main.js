@@ -37,6 +37,7 @@ let timer = 0;
 
 /** Takes the token out of the address, exchanges it for a session, and shows the first page. */
 async function start() {
+  clearTimeout(timer);
   const token = new URLSearchParams(location.hash.slice(1)).get("token");
   if (token) history.replaceState(null, "", address(""));
   const refusal = token ? await signIn(token).catch((/** @type {unknown} */ error) => error) : undefined;
@@ -44,12 +45,19 @@ async function start() {
     // A used link does no harm in a browser that has a session.
     await identify();
   } catch (error) {
-    return signedOut(refusal ?? (hasStatus(error, 401) ? undefined : error));
+    if (refusal || !isOutage(error)) return signedOut(refusal ?? (hasStatus(error, 401) ? undefined : error));
+    // The session may still be valid.
+    app.replaceChildren(h("main.sign-in", h("div.card", problem(error), h("p.quiet", "The page tries again by itself."))));
+    timer = window.setTimeout(start, REFRESH_MS);
+    return;
   }
   if (!seesSection(currentRoute().section)) history.replaceState(null, "", address("tenants"));
   shownPage = undefined;
   await read();
 }
+
+/** @param {unknown} error */
+const isOutage = (error) => [0, 502, 503, 504].some((status) => hasStatus(error, status));
 
 /** @param {unknown} [error] */
 function signedOut(error) {
@@ -118,11 +126,11 @@ function showFailure(error) {
 }
 
 /**
- * `/` moves the focus to the view's first search field, or else to the search for tenants.
+ * `/` moves the focus to the search for tenants.
  * @param {KeyboardEvent} event
  */
 function focusSearch(event) {
-  const search = view.querySelector("input[type=search]") ?? app.querySelector("input[type=search]");
+  const search = app.querySelector("form.search input");
   if (event.key !== "/" || !(search instanceof HTMLElement) || document.querySelector("input:focus, dialog[open]")) return;
   event.preventDefault();
   search.focus();

@@ -31,7 +31,8 @@ function meanings(text) {
   if (key) return [`label.${key} = ${quoted(value)}`];
   const prefix = text.toLowerCase().replace(/\*$/, "");
   const names = /^[a-z0-9-]+$/.test(prefix) ? [`name : ${quoted(`${prefix}*`)}`] : [];
-  return [...names, `owner = ${quoted(text)}`, ...hostnamesIn(text).map((hostname) => `hostname = ${quoted(hostname)}`)];
+  const owners = [...new Set([text, text.toLowerCase()])].map((owner) => `owner = ${quoted(owner)}`);
+  return [...names, ...owners, ...hostnamesIn(text).map((hostname) => `hostname = ${quoted(hostname)}`)];
 }
 
 /**

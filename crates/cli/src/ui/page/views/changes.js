@@ -1,9 +1,11 @@
 // The buttons and dialogs that stop, wake and delete a tenant, and the warnings for a tenant that is declared in Git.
 
 /** @import * as T from "../types.js" */
-import { placement } from "../api.js";
+import { fleet, Problem, placement, present } from "../api.js";
 import { ask, perform, typedName } from "../dialog.js";
-import { tenantAction } from "../parts.js";
+import { h } from "../dom.js";
+import { duration } from "../format.js";
+import { notice, tenantAction } from "../parts.js";
 import { isAsleep, isHibernated } from "./tenants.js";
 
 /** The bridge gives this label to its tenants. The value is the Kubernetes namespace of the tenant's object. */
@@ -43,7 +45,7 @@ export function undeleteAction({ name, status }) {
  */
 export function wakeAction(tenant, look) {
   const { name } = tenant;
-  const [wake, done, warning] = [() => setDesired(name, "DESIRED_RUNNING"), `${name} is starting.`, gitWarning(tenant, UNDOES_DESIRED)];
+  const [wake, done, warning] = [() => setDesired(tenant, "DESIRED_RUNNING"), `${name} is starting.`, gitWarning(tenant, UNDOES_DESIRED)];
   if (!warning) return tenantAction("Wake", () => perform(wake, done), look);
   const question = { title: `Wake ${name}?`, text: "The tenant starts.", warning, verb: "Wake", run: () => wake().then(() => done) };
   return tenantAction("Wake…", () => ask(question), look);
@@ -71,10 +73,21 @@ function sleepAction(tenant) {
 }
 
 /**
- * @param {string} name
+ * Makes a change fail if another tenant has got the name since the dialog was opened.
+ * @param {T.Tenant} tenant
+ */
+async function sameTenant({ name, uid }) {
+  const now = present((await placement.ExplainTenant({ name })).tenant);
+  if (now.uid !== uid) throw new Problem(409, `${name} is now another tenant, of ${now.spec?.owner}`, ["close this dialog"]);
+  return { name, expectedRevision: now.revision };
+}
+
+/**
+ * @param {T.Tenant} tenant
  * @param {T.Desired} desired
  */
-const setDesired = (name, desired) => placement.UpdateTenant({ name, spec: { desired }, updateMask: "desired" });
+const setDesired = async (tenant, desired) =>
+  placement.UpdateTenant({ ...(await sameTenant(tenant)), spec: { desired }, updateMask: "desired" });
 
 /** @param {T.Tenant} tenant */
 function hibernate(tenant) {
@@ -85,7 +98,7 @@ function hibernate(tenant) {
     warning: gitWarning(tenant, UNDOES_DESIRED),
     verb: "Hibernate",
     isDangerous: true,
-    run: () => setDesired(name, "DESIRED_HIBERNATED").then(() => `${name} is stopping.`),
+    run: () => setDesired(tenant, "DESIRED_HIBERNATED").then(() => `${name} is stopping.`),
   });
 }
 
@@ -94,11 +107,23 @@ function remove(tenant) {
   const { name } = tenant;
   ask({
     title: `Delete ${name}?`,
-    text: "The tenant stops. Its volumes are kept for the retention time of its class, and are deleted then. Until then, you can undelete it.",
-    warning: gitWarning(tenant, "The bridge will undo this change: delete the tenant in Git instead."),
+    text: "The tenant stops.",
+    warning: gitWarning(tenant, "The bridge will not bring it back, and that object will show an error. Delete the tenant in Git instead."),
+    preview: () => fateOfVolumes(tenant),
     verb: "Delete",
     isDangerous: true,
     fields: () => typedName(name),
-    run: () => placement.ReleaseTenant({ name }).then(() => `${name} is deleted.`),
+    run: async () => placement.ReleaseTenant(await sameTenant(tenant)).then(() => `${name} is deleted.`),
   });
+}
+
+/** @param {T.Tenant} tenant */
+async function fateOfVolumes({ spec }) {
+  const { classes } = await fleet.ListClasses({});
+  const own = classes.find(({ name, version }) => name === spec?.class && version === spec.version);
+  // A client gets only the names and versions of classes.
+  if (!own?.requests) return notice("warn", "Unless its class has a retention time, its volumes are deleted at once and for good.");
+  if (!Number.parseFloat(own.retain ?? "0"))
+    return notice("bad", "Its class has no retention time: its volumes are deleted at once and for good.");
+  return h("p", `Its volumes are kept for ${duration(own.retain)}, and are deleted then. Until then, you can undelete it.`);
 }

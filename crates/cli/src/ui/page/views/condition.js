@@ -3,13 +3,13 @@
 // The advice agrees with `output/next_steps.rs`, which `roadstead describe` prints.
 
 /** @import * as T from "../types.js" */
-import { mayOperate, migrations, present, seesFleet } from "../api.js";
+import { migrations, present, seesFleet } from "../api.js";
 import { ask, typedName } from "../dialog.js";
 import { h } from "../dom.js";
 import { action, tenantAction } from "../parts.js";
 import { address } from "../route.js";
 import { isDeleted, undeleteAction, wakeAction } from "./changes.js";
-import { showLogs } from "./logs.js";
+import { mayReadLogs, showLogs } from "./logs.js";
 import { moveTenant } from "./migrations.js";
 import { abortRestoreAction, backUpAction, openRestore, restoreAction } from "./restore.js";
 import { isAsleep, isHibernated } from "./tenants.js";
@@ -51,9 +51,10 @@ export function availability(tenant) {
 
 /**
  * @param {T.Tenant} tenant
+ * @param {T.TenantEvent[]} events
  * @returns {Remedy}
  */
-export function remedyOf(tenant) {
+export function remedyOf(tenant, events) {
   const { trouble, binding, clusterSilent, misplaced, move } = present(tenant.status);
   const toCluster = () => seesFleet() && h("a.button.primary", { href: address("clusters", binding?.cluster) }, "Open its cluster");
   if (trouble?.kind === "KIND_HELD_BACK") return { advice: "An operator must allow the removal in its cluster.", button: toCluster() };
@@ -62,7 +63,7 @@ export function remedyOf(tenant) {
     return { advice: "An operator must check the cluster's agent, or fail over if the cluster is lost.", button: toCluster() };
   const restore = openRestore(tenant);
   if (restore) return restore.error ? { button: abortRestoreAction(tenant, "primary"), replaces: "abort" } : {};
-  const remedy = trouble && remedyOfTrouble(tenant, trouble);
+  const remedy = trouble && remedyOfTrouble(tenant, trouble, events);
   if (remedy) return remedy;
   if (isHibernated(tenant)) return { button: wakeAction(tenant, "primary"), replaces: "wake" };
   if (!misplaced || move) return {};
@@ -73,17 +74,18 @@ export function remedyOf(tenant) {
 /**
  * @param {T.Tenant} tenant
  * @param {T.Trouble} trouble
+ * @param {T.TenantEvent[]} events
  * @returns {Remedy | undefined}
  */
-function remedyOfTrouble(tenant, { kind, cause }) {
+function remedyOfTrouble(tenant, { kind, cause }, events) {
   const { backup } = present(tenant.status);
-  const logs = tenantAction("Show the logs", showLogs, "primary");
+  const logs = () => mayReadLogs(tenant) && tenantAction("Show the logs", showLogs, "primary");
   const unadopt = tenant.spec?.namespace
     ? `If a restore of the service has undone \`roadstead unadopt ${tenant.name}\`, delete nothing, and repeat that command. `
     : "";
   switch (kind) {
     case "KIND_VOLUME_LOST": {
-      const remedy = remedyOfLostVolume(tenant);
+      const remedy = remedyOfLostVolume(tenant, events);
       return { ...remedy, advice: unadopt + remedy.advice };
     }
     case "KIND_SECRET_LOST": {
@@ -93,10 +95,10 @@ function remedyOfTrouble(tenant, { kind, cause }) {
     }
     case "KIND_BLOCKED": {
       const advice = `${unadopt}Correct what the message names. The agent retries by itself, at least every five minutes.`;
-      return { advice, button: cause === "CAUSE_NOT_READY_IN_TIME" && logs };
+      return { advice, button: cause === "CAUSE_NOT_READY_IN_TIME" && logs() };
     }
     case "KIND_WAITS":
-      return isHibernated(tenant) ? undefined : { button: logs };
+      return isHibernated(tenant) ? undefined : { button: logs() };
     case "KIND_WARNING":
       return backup?.error && !backup.erasure ? { button: backUpAction(tenant, "primary"), replaces: "backup" } : undefined;
     default:
@@ -106,19 +108,23 @@ function remedyOfTrouble(tenant, { kind, cause }) {
 
 /**
  * @param {T.Tenant} tenant
+ * @param {T.TenantEvent[]} events
  * @returns {Remedy}
  */
-function remedyOfLostVolume(tenant) {
+function remedyOfLostVolume(tenant, events) {
   const { backup, move, oldCopies } = present(tenant.status);
   const isSwitched = move?.stage === "MIGRATION_STAGE_ACTIVATE" || move?.stage === "MIGRATION_STAGE_SOAK";
   const cluster = isSwitched ? move.source : oldCopies.findLast(({ deleting }) => !deleting)?.cluster;
-  const copy = cluster ? `Cluster ${cluster} has an old copy, with which an operator can start the tenant. ` : "";
-  if (cluster && (mayOperate() || !backup?.newest)) {
-    const advice = copy + (backup?.newest ? "Its backup may be newer: compare them first." : "A purge would delete that copy.");
-    return { advice, button: action("Start the old copy…", () => revert(tenant.name, cluster), "primary") };
+  const [left, saved] = [events.findLast(({ kind }) => kind === "switched")?.time, backup?.newest?.time];
+  const moment = (/** @type {string | undefined} */ time) => (time ? new Date(time).toLocaleString() : "an unknown time");
+  const ages = `Cluster ${cluster} has an old copy from ${moment(left)}.${saved ? ` The newest backup is from ${moment(saved)}.` : ""} `;
+  const isBackupNewer = !!left && !!saved && Date.parse(saved) > Date.parse(left);
+  if (cluster && !isBackupNewer) {
+    const advice = `${ages}An operator can start the tenant with that copy. A purge would delete the copy.`;
+    return { advice, button: action("Start the old copy…", () => revert(tenant.name, cluster, ages), "primary") };
   }
   if (backup?.newest) {
-    const advice = `${copy}Save newer data from running pods or the PersistentVolume, then restore a backup.`;
+    const advice = `${cluster ? ages : ""}Save newer data from running pods or the PersistentVolume, then restore a backup.`;
     return { advice, button: restoreAction(tenant, "primary"), replaces: "restore" };
   }
   return {
@@ -130,11 +136,12 @@ function remedyOfLostVolume(tenant) {
 /**
  * @param {string} name
  * @param {string} cluster
+ * @param {string} ages
  */
-function revert(name, cluster) {
+function revert(name, cluster, ages) {
   ask({
     title: `Start ${name} with its old copy?`,
-    text: `The tenant starts in ${cluster} with the volumes that it left there. In all volumes, it loses what it wrote since it left.`,
+    text: `${ages}The tenant starts in ${cluster} with the volumes that it left there. In all volumes, it loses what it wrote since it left.`,
     verb: "Start the old copy",
     isDangerous: true,
     fields: () => typedName(name),

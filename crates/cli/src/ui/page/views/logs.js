@@ -18,19 +18,30 @@ const TAIL = { all: 10, one: 300 };
 
 /**
  * @param {T.Tenant} tenant
+ * @param {T.Sparse<T.GetLogsRequest>} request
+ */
+const readLogs = (tenant, request) =>
+  inBackground(JSON.stringify([tenant.uid, request]), untilChanged(tenant, LOGS_LIFE_MS), () =>
+    instances.GetLogs({ name: tenant.name, ...request }),
+  );
+
+/**
+ * A client may read logs only if the tenant's class allows it.
+ * @param {T.Tenant} tenant
+ */
+export const mayReadLogs = (tenant) => mayManageTenants() && !hasStatus(readLogs(tenant, { tail: TAIL.all }).error, 403);
+
+/**
+ * @param {T.Tenant} tenant
  * @param {URLSearchParams} query
  */
 export function logCard(tenant, query) {
   if (!mayManageTenants()) return card(TITLE, empty("Your role may not read pods and logs"));
-  const read = (/** @type {T.Sparse<T.GetLogsRequest>} */ request) =>
-    inBackground(JSON.stringify([tenant.uid, request]), untilChanged(tenant, LOGS_LIFE_MS), () =>
-      instances.GetLogs({ name: tenant.name, ...request }),
-    );
   const [pod, container, previous] = [query.get("pod") ?? "", query.get("container") ?? "", !!query.get("previous")];
-  const all = read({ tail: TAIL.all });
+  const all = readLogs(tenant, { tail: TAIL.all });
   const content = whenRead(all, ({ containers }) => {
     if (containers.length === 0) return empty("No pod runs");
-    const shown = container || previous ? read({ pod, container, previous, tail: container ? TAIL.one : TAIL.all }) : all;
+    const shown = container || previous ? readLogs(tenant, { pod, container, previous, tail: container ? TAIL.one : TAIL.all }) : all;
     return [
       h("div.pods", podTable(containers, pod, container)),
       whenRead(shown, (answer) => log(answer, !container && containers.length > 1)),

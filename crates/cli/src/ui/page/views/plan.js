@@ -1,11 +1,12 @@
 // One plan: the clusters before and after, every move with its reason, and the buttons that apply and stop it.
 
 /** @import * as T from "../types.js" */
-import { plans, present } from "../api.js";
+import { placement, plans, present } from "../api.js";
 import { ask, checkbox, perform, typedName } from "../dialog.js";
 import { h } from "../dom.js";
 import { bytes, capitalised, count, duration, label, money, number } from "../format.js";
 import { action, badge, card, empty, facts, fromTo, heading, link, meter, notice, progress, tiles, time, verdictNotice } from "../parts.js";
+import { quoted } from "../search.js";
 import { pagedTable, searchFilter } from "../table.js";
 import { isActive, planBadge, planShares, purpose } from "./plans.js";
 
@@ -171,17 +172,25 @@ function apply(plan) {
 }
 
 /** @param {T.Plan} plan */
-function failOver({ name, spec, staying }) {
+async function failOver({ name, spec, staying }) {
   const cluster = spec?.cluster ?? "";
+  const losing = staying.filter(({ cause }) => cause !== "CAUSE_RUNS_ELSEWHERE").length;
+  const saved = await withBackups(cluster).catch((/** @type {unknown} */ error) => perform(() => Promise.reject(error), ""));
+  if (saved === undefined) return;
+  const command = `roadstead plan apply ${name} --confirm-stopped --restore --recovery-key FILE --watch`;
+  const stays = losing > 0 ? ` ${count(losing, "tenant")} with data there will stay down, unless their data is restored or given up.` : "";
   ask({
     title: `Fail over from ${cluster}?`,
-    text: "Its tenants start in other clusters. If the cluster still runs, or starts again, they run twice.",
+    text: `Its tenants start in other clusters. If the cluster still runs, or starts again, they run twice.${stays}`,
+    warning:
+      saved > 0 ? `Backups exist for ${count(saved, "tenant")}. This page cannot restore them. Run \`${command}\` instead.` : undefined,
     verb: "Fail over",
     isDangerous: true,
     fields: () => [
       checkbox("isStopped", `I have made sure that ${cluster} is stopped for good`, true),
       staying.length > 0 &&
-        checkbox("acceptsLoss", `Give up the data of ${count(staying.length, "tenant")}: they start with empty volumes`),
+        saved === 0 &&
+        checkbox("acceptsLoss", `Give up the data of ${count(losing, "tenant")}: they start with empty volumes or older copies`),
       typedName(cluster),
     ],
     async run({ isStopped, acceptsLoss }) {
@@ -189,4 +198,18 @@ function failOver({ name, spec, staying }) {
       return `${name} is applied.`;
     },
   });
+}
+
+/**
+ * How many tenants of a cluster have a backup.
+ * @param {string} cluster
+ */
+async function withBackups(cluster) {
+  let [found, pageToken] = [0, ""];
+  do {
+    const page = await placement.ListTenants({ filter: `cluster = ${quoted(cluster)}`, pageToken });
+    found += page.tenants.filter(({ status }) => status?.backup?.newest).length;
+    pageToken = page.nextPageToken;
+  } while (pageToken);
+  return found;
 }

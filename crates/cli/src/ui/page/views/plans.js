@@ -86,11 +86,10 @@ export const newPlanAction = (cluster) => action("Make a plan…", () => newPlan
 /** @param {string | undefined} cluster */
 async function newPlan(cluster) {
   // Without the list, a plan for the whole fleet is still possible.
-  const names = await allClusters().then(
-    (all) => all.map(({ name }) => name),
-    () => [],
-  );
-  const first = cluster ? "PLAN_KIND_DRAIN" : "PLAN_KIND_REBALANCE";
+  const all = await allClusters().catch(() => []);
+  const names = all.map(({ name }) => name);
+  const forCluster = all.find(({ name }) => name === cluster)?.status?.silent ? "PLAN_KIND_FAILOVER" : "PLAN_KIND_DRAIN";
+  const first = cluster ? forCluster : "PLAN_KIND_REBALANCE";
   ask({
     title: "Make a plan",
     text: "You can read the plan before you apply it.",

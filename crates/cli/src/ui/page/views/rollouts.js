@@ -197,6 +197,7 @@ async function start() {
         value: 2,
         required: true,
       }),
+      input("observe", "Minutes to observe each cohort (--observe)", { type: "number", min: 0, placeholder: "None" }),
       checkbox("shardByShard", "Change one shard after the other"),
       checkbox("retry", "Try the version again although its roll-out has stopped, or was aborted or undone"),
     ],
@@ -211,7 +212,7 @@ async function start() {
 }
 
 /** @param {T.Values} values */
-function startRequest({ version: chosen, cohorts = "", maxFailing, shardByShard, retry }) {
+function startRequest({ version: chosen, cohorts = "", maxFailing, observe, shardByShard, retry }) {
   if (!chosen) throw new Problem(400, "choose a class and version");
   const [name, version] = chosen.split("@");
   const failures = { basisPoints: Math.round(Number(maxFailing) * 100) };
@@ -219,7 +220,12 @@ function startRequest({ version: chosen, cohorts = "", maxFailing, shardByShard,
     class: name,
     version,
     retry: !!retry,
-    options: { cohorts: cohorts.split(",").map(parseCohort), maxFailing: failures, shardByShard: !!shardByShard },
+    options: {
+      cohorts: cohorts.split(",").map(parseCohort),
+      maxFailing: failures,
+      soak: observe ? `${Number(observe) * 60}s` : undefined,
+      shardByShard: !!shardByShard,
+    },
   };
 }
 

@@ -24,15 +24,16 @@ const RECENT_EVENTS = 6;
 
 /** @type {T.View} */
 export async function tenantView({ name, query }) {
-  const [explained, history, migration] = await Promise.all([
+  const [explained, listed, migration] = await Promise.all([
     placement.ExplainTenant({ name }),
-    placement.ListTenantEvents({ name }).then(({ events }) => historyCard(events, query.has("events")), problem),
+    placement.ListTenantEvents({ name }).catch((/** @type {unknown} */ error) => ({ error })),
     seesFleet() ? migrationOf(name) : undefined,
   ]);
   const tenant = present(explained.tenant);
   const [spec, status] = [present(tenant.spec), present(tenant.status)];
   const isMoving = !!migration && migration.stage !== "MIGRATION_STAGE_SOAK";
-  const remedy = remedyOf(tenant);
+  const history = "events" in listed ? historyCard(listed.events, query.has("events")) : problem(listed.error);
+  const remedy = remedyOf(tenant, "events" in listed ? listed.events : []);
   const text = [`${spec.class}@${spec.version} of `, h("a", { href: address("tenants", "", { owner: spec.owner }) }, spec.owner)];
   const waits = status.phase === "PHASE_PENDING";
   return [
