@@ -104,7 +104,7 @@ async function signIn(account, view = "") {
  */
 async function sessionOf(page) {
   await page.getByRole("button", { name: "Sign out" }).waitFor();
-  const cookies = (await page.context().cookies()).filter(({ name }) => name.includes("roadstead"));
+  const cookies = (await page.context().cookies()).filter(({ name }) => name.endsWith("roadstead"));
   assert.deepEqual(
     cookies.map(({ httpOnly, secure, sameSite, value }) => [httpOnly, secure, sameSite, value.length < 100]),
     [[true, true, "Strict", true]],
@@ -200,6 +200,34 @@ test("a client's page has only the tenants of its owners", async () => {
   await page.close();
 });
 
+test("two tabs log in at once, a page outlasts an outage, and one command ends all logins of a person", async () => {
+  const context = await browser.newContext();
+  const [first, second] = [await context.newPage(), await context.newPage()];
+  const callbacks = [];
+  for (const tab of [first, second]) {
+    const sent = tab.waitForRequest(/nonce=/);
+    await tab.goto(`${url}/login`);
+    callbacks.push((await sent).url());
+  }
+  await enterPassword(second, "ada");
+  await sessionOf(second);
+  await first.goto(callbacks[0] ?? "");
+  const session = await sessionOf(first);
+
+  await first.route("**/identity", (route) => route.fulfill({ status: 503, json: { message: "no leader" } }), { times: 1 });
+  await first.reload();
+  await first.getByText("The page tries again").waitFor();
+  await sessionOf(first);
+  await context.close();
+
+  assert.match(await fleet.run("token", "revoke", "--login", "Ada+ops@example.com"), /^(token\/login-\w+ revoked\n){2,}$/);
+  await assert.rejects(fleet.run("token", "revoke", "--login", ADA), { code: 3 });
+  await until(
+    async () => (await post(`${url}/identity`, session)).status === 401,
+    () => "the portal still accepts the cookie",
+  );
+});
+
 test("a refused login names the claim", async () => {
   for (const [account, text] of Object.entries({ eve: '`groups` is ["sales"]', una: "`email_verified` is false" })) {
     const page = await signIn(account);
@@ -241,6 +269,7 @@ test("the command line logs in with a browser, and a logout ends copies of its c
   const withCopy = ["--cert", join(copy, "login.crt"), "--key", join(copy, "login.key")];
   const watch = laptop.serve("watch", "--initial", ...withCopy);
   await watch.printed(/acme-store/g);
+  await assert.rejects(laptop.run("config", "delete-context", "127.0.0.1"), { code: 4, stderr: /roadstead logout/ });
   assert.match(await laptop.run("logout"), /logged out/);
   assert.match(await result(watch), /^6: .*login of this certificate has ended/s);
   await assert.rejects(laptop.run("whoami", ...withCopy), { code: 6, stderr: /has ended.*roadstead login/s });
@@ -324,8 +353,13 @@ test("new keys of the provider are used, and its outage ends only new logins of 
   assert.equal((await listWith(withdrawn)).status, 401);
 
   provider.stop();
+  await changeLogins({ nameClaim: "sub" });
   assert.equal((await post(`${url}/api/FleetService/ListClusters`, session)).status, 200);
   assert.equal((await listWith(provider.jwt())).status, 200);
+  await until(
+    async () => (await listWith(withdrawn)).status === 503,
+    () => "a JWT with an unknown key is called bad, although the keys cannot be read",
+  );
   assert.equal((await listWith((await readFile(join(fleet.folder, "token"), "utf8")).trim())).status, 200);
   assert.match(await fleet.run("whoami"), /Role +admin/);
   await assert.rejects(laptop.run("login", url, "--code"), { code: 5, stderr: /the provider of `people.issuer` cannot be used/ });

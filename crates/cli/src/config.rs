@@ -86,7 +86,8 @@ impl Config {
         let Some(name) = name.or(self.current_context.as_deref()) else {
             let missing = if path.exists() { String::new() } else { format!(": {}", no_file(path)) };
             return Err(Failure::usage(format!("no context is selected and no --server is given{missing}")).hint(
-                "for `roadstead dev`, run the line `export ROADSTEAD_CONFIG=...` that it printed; for another service, add a context: \
+                "for `roadstead dev`, run the line `export ROADSTEAD_CONFIG=...` that it printed; for another service, log in \
+                 with `roadstead login URL`, or add a context: \
                  `roadstead config set-context NAME --server HOST:PORT --ca FILE --cert FILE --key FILE`",
             ));
         };

@@ -180,9 +180,9 @@ fn next_step(status: &Status) -> Option<&'static str> {
         }
         (_, "LOGIN_ENDED") => Some("`roadstead login` logs in again"),
         (_, "REQUEST_ID_EXPIRED") => Some("run the command again: it uses a new request id"),
-        (Code::PermissionDenied, _) => {
-            Some("use a context whose certificate has the required role: `roadstead config get-contexts` lists the contexts")
-        }
+        (Code::PermissionDenied, _) => Some(
+            "use a context whose certificate has the required role: `roadstead whoami` shows your role, and `roadstead config get-contexts` the contexts",
+        ),
         (Code::Unauthenticated, _) => Some("check --ca, --cert and --key: `roadstead pki show --file CERT` shows a certificate"),
         (Code::Unavailable | Code::DeadlineExceeded, _) => {
             Some("check that the replicas run, or name another replica with --server: `roadstead admin status --every-replica`")

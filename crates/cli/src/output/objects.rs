@@ -183,6 +183,10 @@ fn class_cells(class: &v1::Class, wide: bool) -> Cells {
         cells.push(format!("{}/{}", spec.requests.largest_pod.cpu, spec.requests.largest_pod.memory));
         cells.push(class.retain.as_ref().map(duration_from_wire).unwrap_or(Span(0)).to_string());
     }
+    // A client gets only the name and the version.
+    if class.requests.is_none() {
+        cells[2..].fill("-".to_owned());
+    }
     cells
 }
 

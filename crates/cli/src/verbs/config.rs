@@ -101,7 +101,10 @@ impl ConfigVerb {
             }
             Self::SetContext(set) => set.apply(&mut config)?,
             Self::DeleteContext { name } => {
-                config.context(Some(&name), &path)?;
+                if super::login::is_logged_in(&path, &name, &config.context(Some(&name), &path)?) {
+                    let failure = Failure::new(Exit::Conflict, format!("the context `{name}` has a login, which would stay valid"));
+                    return Err(failure.hint(format!("end it first: roadstead logout --context {name}")));
+                }
                 config.contexts.remove(&name);
                 config.current_context.take_if(|current| *current == name);
                 print_line!("context `{name}` removed");

@@ -2,12 +2,14 @@
 
 use clap::{Args, Subcommand};
 use roadstead_api::v1;
-use roadstead_client::{request_id, send};
+use roadstead_client::{Client, request_id, send};
 use roadstead_documents::quantity::{Span, duration_to_wire};
+use roadstead_portal::name_of_person;
+use roadstead_wire::identity::{LOGIN_PREFIX, PORTAL_PREFIX, Role};
 use serde::Serialize;
 
 use crate::connection::Connection;
-use crate::failure::Failure;
+use crate::failure::{Exit, Failure};
 use crate::output::flags::{Output, Report};
 use crate::output::listing::{Found, Row};
 use crate::output::{Cells, out, print_note};
@@ -152,11 +154,16 @@ impl List {
 #[command(after_help = "Examples:
   roadstead token revoke signup --dry-run
   roadstead token revoke signup
+  roadstead token revoke --login ada@example.com
 
 Portals end the calls and streams of the token within 5 s.")]
 pub struct Revoke {
     /// Name of the token: NAME or token/NAME.
-    name: String,
+    #[arg(required_unless_present = "login")]
+    name: Option<String>,
+    /// End all logins of this person or program.
+    #[arg(long, value_name = "NAME", conflicts_with = "name")]
+    login: Option<String>,
     /// Check whether the command would succeed, but change nothing.
     #[arg(long)]
     dry_run: bool,
@@ -166,10 +173,27 @@ pub struct Revoke {
 
 impl Revoke {
     async fn run(self) -> Result<(), Failure> {
-        let (client, name) = (self.connection.connect()?, self.name.strip_prefix("token/").unwrap_or(&self.name));
-        let request = v1::RevokeTokenRequest { request_id: request_id(), name: name.to_owned(), dry_run: self.dry_run };
-        send!(client, &format!("revoke token/{name}"), token, revoke_token, request)?;
-        out(&format!("token/{name} revoked{}\n", if self.dry_run { " (dry run)" } else { "" }));
+        let client = self.connection.connect()?;
+        let names = match &self.login {
+            Some(login) => tokens_of_login(&client, login).await?,
+            None => Vec::from_iter(self.name),
+        };
+        for name in names.iter().map(|name| name.strip_prefix("token/").unwrap_or(name)) {
+            let request = v1::RevokeTokenRequest { request_id: request_id(), name: name.to_owned(), dry_run: self.dry_run };
+            send!(client, &format!("revoke token/{name}"), token, revoke_token, request)?;
+            out(&format!("token/{name} revoked{}\n", if self.dry_run { " (dry run)" } else { "" }));
+        }
         Ok(())
     }
+}
+
+/// `login` is the name as the provider has it, or as Roadstead shows it.
+async fn tokens_of_login(client: &Client, login: &str) -> Result<Vec<String>, Failure> {
+    let creators = [login, &name_of_person(login)].map(|name| format!("{}:{PORTAL_PREFIX}{LOGIN_PREFIX}{name}", Role::Operator));
+    let mut tokens = send!(client, "list tokens", token, list_tokens, v1::ListTokensRequest::default())?.tokens;
+    tokens.retain(|token| creators.iter().any(|creator| creator.eq_ignore_ascii_case(&token.creator)));
+    if tokens.is_empty() {
+        return Err(Failure::new(Exit::NotFound, format!("{login} has no login")).hint("`roadstead token list` shows all logins"));
+    }
+    Ok(tokens.into_iter().map(|token| token.name).collect())
 }

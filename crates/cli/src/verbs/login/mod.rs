@@ -8,3 +8,4 @@ mod ways;
 mod commands;
 
 pub use commands::{Login, Logout, Whoami};
+pub(super) use saved::is_logged_in;

@@ -76,6 +76,11 @@ impl Folder {
     }
 }
 
+/// Whether a context has a login that `logout` has not ended.
+pub(crate) fn is_logged_in(config_file: &Path, name: &str, context: &Context) -> bool {
+    Folder::of(config_file, name).is_ok_and(|folder| folder.serves(context) && folder.record().is_some_and(|it| it.secret.is_some()))
+}
+
 fn write(file: &Path, text: &str) -> Result<(), Failure> {
     whole_file::replace(file, text.as_bytes(), 0o600).map_err(|error| Failure::failed(format!("cannot write {}: {error}", file.display())))
 }
