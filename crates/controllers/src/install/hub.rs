@@ -119,7 +119,11 @@ impl Hub<'_> {
                 Error::invalid(format!("the cluster has no {wanted}")).hint(format!("add --storage-class NAME; the cluster has: {known}"))
             );
         };
-        let driver = self.0.read("storage.k8s.io/v1", "CSIDriver", class["provisioner"].as_str().unwrap_or_default()).await?;
+        // A provisioner such as `rancher.io/local-path` is no CSI driver, and no valid name of an object.
+        let driver = match class["provisioner"].as_str().filter(|name| !name.contains('/')) {
+            Some(name) => self.0.read("storage.k8s.io/v1", "CSIDriver", name).await?,
+            None => None,
+        };
         // With another policy, kubelets before 1.32 do not make a ReadWriteOncePod volume writable for the pod's `fsGroup`.
         let is_once_pod = driver.is_some_and(|driver| driver["spec"]["fsGroupPolicy"] == "File");
         let (image, storage_class) = (Some(flags.image().to_owned()), Some(identity(class).1.to_owned()));
