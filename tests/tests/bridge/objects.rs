@@ -98,7 +98,17 @@ async fn an_exported_tenant_is_taken_over_unchanged(world: &Bridged) -> Result<(
     copy["spec"]["hostnames"] = json!(["old.example"]);
     world.apply(&[copy])?;
     ensure!(message(&world.until_reason(SHOPS, "renamed", "Refused").await?).contains("the tenant old has the hostname"));
-    world.kubectl("-n shops delete tenant renamed")?;
+
+    for hostnames in [["a.example", "b.example"], ["b.example", "a.example"]] {
+        // The order keeps `renamed` from getting the first hostname of `old`.
+        let wanted = ["renamed", "old"].into_iter().zip(hostnames);
+        for (name, hostname) in wanted.clone() {
+            world.kubectl(&format!(r#"-n shops patch tenant {name} --type=merge --patch={{"spec":{{"hostnames":["{hostname}"]}}}}"#))?;
+        }
+        for (name, hostname) in wanted {
+            until_tenant(world, name, |it| it.spec.as_ref().is_some_and(|spec| spec.hostnames == [hostname])).await?;
+        }
+    }
 
     let class = world.write("large.yaml", &world.roadstead("get class shop -o yaml")?.replace("name: shop\n", "name: large\n"))?;
     world.roadstead(&format!("apply -f {class}"))?;

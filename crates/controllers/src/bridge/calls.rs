@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kube::api::{Api, ApiResource, DynamicObject, GroupVersionKind, Patch, PatchParams, PostParams};
+use kube::api::{Api, ApiResource, DynamicObject, GroupVersionKind, ListParams, Patch, PatchParams, PostParams};
 use roadstead_api::v1;
 use roadstead_api::v1::wait_tenants_request::Goal;
 use roadstead_client::{Client, ErrorKind, request_id, send};
@@ -12,7 +12,7 @@ use tonic_types::StatusExt;
 use tracing::{debug, info};
 
 use super::definition::{self, definitions, resource};
-use super::object::{CONFIRM_DELETION, FINALIZER, TenantObject};
+use super::object::{CONFIRM_DELETION, FINALIZER, TenantObject, mark_of};
 use super::owners::NamespaceOwners;
 use super::status::{Readiness, Reason, Status};
 use crate::error::Error;
@@ -74,12 +74,27 @@ impl Calls {
                 found => found?,
             };
             holders.retain(|tenant| !is_deleted(tenant));
-            if let Some(other) = holders.first().filter(|_| holders.iter().all(|tenant| tenant.name != self.object.key.name)) {
+            if holders.iter().any(|tenant| tenant.name == self.object.key.name) {
+                continue;
+            }
+            for other in holders {
+                if self.gives_up(&other, hostname).await? {
+                    continue;
+                }
                 let next = "Remove it there first. A tenant cannot be renamed: a new name is a new, empty tenant";
                 return Err(Error::invalid(format!("the tenant {} has the hostname {hostname}. {next}", other.name)));
             }
         }
         Ok(())
+    }
+
+    /// Whether the object of another tenant no longer lists a hostname. Otherwise two tenants could never exchange their hostnames.
+    async fn gives_up(&self, other: &v1::Tenant, hostname: &String) -> Result<bool, Error> {
+        let Some(namespace) = mark_of(other) else { return Ok(false) };
+        let (api, name) = (Api::<DynamicObject>::namespaced_with(self.kube.clone(), namespace, &resource()), &other.name);
+        let found = api.list(&ListParams::default().fields(&format!("metadata.name={name}"))).await;
+        let object = found.map_err(|error| failed("read another tenant's object", &error))?.items.pop().map(TenantObject::read);
+        Ok(object.is_some_and(|it| it.declared.is_ok_and(|declared| !declared.spec.hostnames.contains(hostname))))
     }
 
     /// Deletes the tenant of an object that confirms its deletion. Ends without an error if the tenant stays for good.

@@ -108,7 +108,11 @@ impl Facts<'_> {
             _ if !self.may_see(tenant) => Some("a tenant of another owner has this name".to_owned()),
             _ if self.object.has(tenant) => None,
             Some(other) if self.has_holder => Some(format!("the object with this name in the namespace {other} manages the tenant")),
-            _ if self.object.takes_over => None,
+            _ if self.object.takes_over || self.object.status.uid.as_ref() == Some(&tenant.uid) => None,
+            _ if self.object.status.uid.is_some() => Some(format!(
+                "this object had another tenant with this name, which a restore may have made an orphan. To manage the present tenant \
+                 instead, add the annotation {TAKE_OVER}: \"true\""
+            )),
             _ => Some(format!("a tenant with this name exists. To give it this spec, add the annotation {TAKE_OVER}: \"true\"")),
         }
     }
@@ -257,6 +261,21 @@ mod tests {
         assert_eq!((case.write(), case.object.status.uid.as_deref()), (Reason::NameInUse, Some("1")));
         case.object.takes_over = true;
         assert_eq!(case.step(), Some(Step::Judge));
+    }
+
+    #[test]
+    fn an_object_keeps_its_tenant_if_a_restore_brings_an_earlier_mark_back() {
+        let mut case = Case::ready();
+        case.spec().labels.insert(MARK.to_owned(), "other".to_owned());
+        assert!(matches!(case.step(), Some(Step::Update(spec, _)) if spec.labels[MARK] == "team"));
+    }
+
+    #[test]
+    fn an_object_of_another_owner_does_not_get_the_tenant_of_a_deleted_object() {
+        let mut case = Case::new();
+        assert!(case.object.has(case.tenant.as_ref().unwrap()));
+        case.spec().owner = "globex".to_owned();
+        assert!(!case.object.has(case.tenant.as_ref().unwrap()));
     }
 
     #[test]

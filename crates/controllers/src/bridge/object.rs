@@ -108,8 +108,11 @@ impl TenantObject {
     /// Whether a tenant belongs to this object. A restore of the service can remove the label, or bring back an earlier tenant with the name.
     pub(super) fn has(&self, tenant: &v1::Tenant) -> bool {
         let is_same = self.status.uid.as_ref().map(|uid| *uid == tenant.uid);
+        // A new customer may get the name of a tenant whose object was deleted.
+        let owner = self.declared.as_ref().ok().map(|declared| declared.spec.owner.0.as_str());
+        let may_get = (is_same.is_none() || self.takes_over) && owner == tenant.spec.as_ref().map(|spec| spec.owner.as_str());
         match mark_of(tenant) {
-            Some(namespace) => namespace == self.key.namespace && (is_same != Some(false) || self.takes_over),
+            Some(namespace) => namespace == self.key.namespace && (is_same == Some(true) || may_get),
             None => is_same == Some(true),
         }
     }

@@ -1,8 +1,8 @@
 //! Compares the routes of the fleet with the existing `DNSEndpoint` objects.
 //!
 //! Each object records the history of the service in which its name had a route. A restored or replaced service has another history, and
-//! may not know tenants that still run. So only an object of the present history is ever deleted, and a route from the service's backup
-//! never replaces the record of a later route. Another zone counts as another history, so that a mistyped zone deletes nothing.
+//! may not know tenants that still run. So only an object of the present history is ever deleted, and an object of another history
+//! is replaced neither for another tenant, nor by an older route. Another zone counts as another history, so that a mistyped zone deletes nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -127,8 +127,8 @@ impl Zone {
         for (name, route) in wanted {
             let (endpoints, epoch) = (self.endpoints(&name, &route.addresses).to_string(), epoch_of(route));
             let records = Records { endpoints, history: history.clone(), tenant: route.tenant.clone(), epoch };
-            let is_later = |it: &Records| it.history != history && (it.tenant != route.tenant || it.epoch > epoch);
-            if epoch.0 < *incarnation && existing.get(&name).is_some_and(is_later) {
+            let is_unknown = |it: &Records| it.tenant != route.tenant || (epoch.0 < *incarnation && it.epoch > epoch);
+            if existing.get(&name).is_some_and(|it| it.history != history && is_unknown(it)) {
                 plan.left.insert((Left::OfOtherHistory, name));
             } else if route.addresses.is_empty() {
                 plan.left.insert((Left::NoAddress, name));

@@ -7,6 +7,7 @@ use futures::{StreamExt, stream};
 use roadstead_agent::backup::Saved;
 use roadstead_api::v1;
 use roadstead_client::{Client, request_id, send};
+use roadstead_controllers::bridge::object::MARK;
 use roadstead_core::rules::backup::key_of;
 use roadstead_wire::backup::tenant_of_repository;
 use roadstead_wire::clone::MAX_INHERITED;
@@ -243,7 +244,9 @@ impl Gone<'_> {
         // The first backup in another store still lists the repositories of the earlier store.
         inherited.retain(|earlier| key_of(earlier) == key_of(&repository));
         inherited.truncate(MAX_INHERITED);
-        let (spec, backup) = (tenant.spec, Some(backup));
+        let (mut spec, backup) = (tenant.spec, Some(backup));
+        // No object has created the new tenant.
+        spec.iter_mut().for_each(|spec| drop(spec.labels.remove(MARK)));
         new.tenants.push(v1::CloneTenantRequest {
             tenant: name,
             spec,
