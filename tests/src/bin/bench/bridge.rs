@@ -8,12 +8,12 @@ use kube::api::{Patch, PatchParams};
 use roadstead_api::v1;
 use roadstead_tests::bridged::{Bridged, SHOPS, object};
 use roadstead_tests::fleet::Fleet;
-use roadstead_tests::http;
 use roadstead_tests::process::{until_none_left, until_within};
 use roadstead_tests::testbed::Options;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
+use crate::durable::audit_lines;
 use crate::report::{Check, Report};
 
 const REPLICAS: usize = 3;
@@ -75,9 +75,9 @@ pub(crate) async fn run(arguments: &[String]) -> Result<Report> {
     .await?;
     let ready_s = begun.elapsed().as_secs_f64();
     sleep(Duration::from_secs(5)).await;
-    let before = calls(&world).await?;
+    let before = calls(&world)?;
     sleep(QUIET).await;
-    let idle_calls = calls(&world).await? - before;
+    let idle_calls = Vec::from_iter(std::iter::zip(calls(&world)?, before).map(|(after, before)| after - before));
 
     let delays_ms = change(&world, settings.changes.min(settings.objects)).await?;
     let [p50, p99] = [50, 99].map(|percent| delays_ms[(delays_ms.len() - 1) * percent / 100]);
@@ -90,29 +90,29 @@ pub(crate) async fn run(arguments: &[String]) -> Result<Report> {
         checks: vec![
             Check::below("time until all are placed, against creating them without a bridge", placed_s / alone_s, 2.0),
             Check::below("p99 ms from a change of an object to the service", p99, 1000.0),
-            Check::at_most("calls while nothing changes", idle_calls, 0.0),
+            Check::at_most("calls while nothing changes", idle_calls.iter().sum(), 0.0),
             Check::below("peak memory of the bridge in MiB", memory_mib, 200.0),
         ],
         details: json!({
             "objects": settings.objects, "created_alone_s": alone_s, "created_s": created_s, "ready_s": ready_s, "p50_ms": p50, "p99_ms": p99,
+            "idle_calls": idle_calls,
         }),
     })
 }
 
-/// The requests about tenants and events in the API server, without watches; the changes at the leader; and the lines of the bridge's log,
-/// which has one for each read of verdicts.
-async fn calls(world: &Bridged) -> Result<f64> {
-    let sum = |text: &str, counts: &dyn Fn(&str) -> bool| -> f64 {
-        text.lines().filter(|line| counts(line)).filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum()
-    };
+/// The requests about tenants and events in the API server, without watches; the lines of the audit logs; and the lines of the bridge's log,
+/// which has one for each read of verdicts. The leader's metric of requests would also count its own commands.
+fn calls(world: &Bridged) -> Result<[f64; 3]> {
     let is_own = |line: &str| ["tenants", "events"].iter().any(|name| line.contains(&format!("resource=\"{name}\"")));
     let of_kube = |line: &str| line.starts_with("apiserver_request_total") && is_own(line) && !line.contains("WATCH");
-    let mut totals = vec![sum(&world.kubectl("get --raw /metrics")?, &of_kube)];
-    let of_leader = http::get(world.group.replica(world.group.leader().await?).probes, "/metrics").await?;
-    totals.push(sum(&of_leader, &|line| line.starts_with("roadstead_requests_total")));
-    totals.push(std::fs::read_to_string(world.group.folder().join("bridge.log"))?.lines().count() as f64);
-    ensure!(totals.iter().all(|total| *total > 0.0), "a metric is missing: {totals:?}");
-    Ok(totals.iter().sum())
+    let metrics = world.kubectl("get --raw /metrics")?;
+    let totals = [
+        metrics.lines().filter(|line| of_kube(line)).filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum(),
+        audit_lines(&world.group)? as f64,
+        std::fs::read_to_string(world.group.folder().join("bridge.log"))?.lines().count() as f64,
+    ];
+    ensure!(totals.iter().all(|total| *total > 0.0), "a count is missing: {totals:?}");
+    Ok(totals)
 }
 
 /// The sorted times from the start of a change of an object until a watch of the service reports it.

@@ -273,7 +273,7 @@ async fn roadstead(settings: &Settings, way: Way, traced: bool, figures: &mut Fi
 }
 
 /// Counts the lines in the audit logs of all replicas, also in the renamed files.
-fn audit_lines(group: &Group) -> Result<usize> {
+pub(crate) fn audit_lines(group: &Group) -> Result<usize> {
     let mut lines = 0;
     for replica in &group.replicas {
         for file in replica.data.read_dir()? {
