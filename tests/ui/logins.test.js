@@ -220,6 +220,7 @@ test("two tabs log in at once, a page outlasts an outage, and one command ends a
   await sessionOf(first);
   await context.close();
 
+  assert.match(await fleet.run("token", "revoke", "--login", `operator:login.${ADA}`, "--dry-run"), /revoked/);
   assert.match(await fleet.run("token", "revoke", "--login", "Ada+ops@example.com"), /^(token\/login-\w+ revoked\n){2,}$/);
   await assert.rejects(fleet.run("token", "revoke", "--login", ADA), { code: 3 });
   await until(

@@ -324,6 +324,13 @@ test("a roll-out is started, undone, paused, resumed and aborted", async () => {
   await untilState(page, "Done");
   assert.equal((await fleet.get("tenant", "harbour-ledger")).spec.class, "ledger@1.1.0");
   await press(page, "Undo…");
+  await page.route("**/GetRollout", async (route) => {
+    const real = await (await route.fetch()).json();
+    await route.fulfill({ json: { ...real, rollout: { ...real.rollout, id: { index: 1 } } } });
+  });
+  await press(page, "Undo");
+  await page.getByRole("dialog").getByText("roll-out has replaced this one").waitFor();
+  await page.unrouteAll({ behavior: "wait" });
   await confirm(page, "Undo");
   await untilText("Back from version 1.1.0");
   await untilState(page, "Done");

@@ -187,7 +187,7 @@ export function testSupport({ fleet, errors, browser, page }) {
     });
     await page().getByLabel("Type handbook to confirm").fill("handbook");
     await page().getByRole("dialog").getByRole("button", { name: "Delete" }).click();
-    await page().getByRole("dialog").getByText("is now another tenant").waitFor();
+    await page().getByRole("dialog").getByText("now belongs to another tenant").waitFor();
     await page().unrouteAll({ behavior: "wait" });
     await confirm(page(), "Cancel");
   });
@@ -198,9 +198,7 @@ export function testSupport({ fleet, errors, browser, page }) {
     const { cluster } = (await fleet.get("tenant", "juniper-blog")).status;
     await loseVolume("juniper-blog");
     assert.deepEqual(await mainButton().allInnerTexts(), ["Start the old copy…"]);
-    await card("Status")
-      .getByText(/has an old copy from \d/)
-      .waitFor();
+    await card("Status").getByText("has an old copy").waitFor();
     await mainButton().click();
     await page().getByLabel("Type juniper-blog to confirm").fill("juniper-blog");
     await confirm(page(), "Start the old copy");
@@ -253,7 +251,7 @@ export function testSupport({ fleet, errors, browser, page }) {
     const trouble = (/** @type {string} */ kind, cause = "") => ({ trouble: { kind: `KIND_${kind}`, cause, why: "a message" } });
     const [placed, backup] = [{ phase: "PHASE_PLACED" }, real.tenant.status.backup];
     const lostAfterMove = { ...placed, ...trouble("VOLUME_LOST"), oldCopies: [{ cluster: "fra-1", storageBytes: 1 }] };
-    const events = [{ kind: "switched", message: "", time: "2002-01-01T00:00:00Z" }];
+    const events = [{ kind: "switched", message: "", revision: { incarnation: 0, index: 2 } }];
     await page().route("**/ListTenantEvents", (route) => route.fulfill({ json: { events } }));
     /** @type {[status: object, verdict: string, button?: string][]} */
     const states = [
@@ -264,7 +262,7 @@ export function testSupport({ fleet, errors, browser, page }) {
       [{ ...placed, ...trouble("BLOCKED", "CAUSE_NOT_READY_IN_TIME") }, "Does not answer", "Show the logs"],
       [{ ...placed, ...trouble("VOLUME_LOST"), backup: undefined }, "Does not answer"],
       [
-        { ...lostAfterMove, backup: { newest: { ...backup.newest, time: "2001-01-01T00:00:00Z" } } },
+        { ...lostAfterMove, backup: { newest: { ...backup.newest, revision: { incarnation: 0, index: 1 } } } },
         "Does not answer",
         "Start the old copy…",
       ],

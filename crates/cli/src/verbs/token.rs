@@ -189,11 +189,14 @@ impl Revoke {
 
 /// `login` is the name as the provider has it, or as Roadstead shows it.
 async fn tokens_of_login(client: &Client, login: &str) -> Result<Vec<String>, Failure> {
+    let login = login.split_once(&format!(":{LOGIN_PREFIX}")).map_or(login, |(_role, name)| name);
     let creators = [login, &name_of_person(login)].map(|name| format!("{}:{PORTAL_PREFIX}{LOGIN_PREFIX}{name}", Role::Operator));
     let mut tokens = send!(client, "list tokens", token, list_tokens, v1::ListTokensRequest::default())?.tokens;
     tokens.retain(|token| creators.iter().any(|creator| creator.eq_ignore_ascii_case(&token.creator)));
     if tokens.is_empty() {
-        return Err(Failure::new(Exit::NotFound, format!("{login} has no login")).hint("`roadstead token list` shows all logins"));
+        return Err(
+            Failure::new(Exit::NotFound, format!("{login} has no login")).hint("`roadstead token list` shows an operator all logins")
+        );
     }
     Ok(tokens.into_iter().map(|token| token.name).collect())
 }

@@ -1,6 +1,7 @@
 // Carries out changes: asks for options or a confirmation, shows a dry run, and reports the result.
 
 /** @import * as T from "./types.js" */
+import { Problem } from "./api.js";
 import { h, show } from "./dom.js";
 import { notice, problem, prose } from "./parts.js";
 import { refresh } from "./route.js";
@@ -34,6 +35,17 @@ export async function perform(change, done) {
     dialog.append(h("form", problem(error), h("footer", h("button", { type: "button", onclick: () => dialog.close() }, "Close"))));
     dialog.showModal();
   }
+}
+
+/**
+ * The service finds a move or a roll-out by the name of its tenant or class. So a change must fail if that is no longer the shown one.
+ * @param {string} noun
+ * @param {T.Revision | undefined} shown
+ * @param {{id?: T.Revision} | undefined} present
+ */
+export function checkSame(noun, shown, present) {
+  if (shown?.index !== present?.id?.index || shown?.incarnation !== present?.id?.incarnation)
+    throw new Problem(409, `another ${noun} has replaced this one`, ["close this dialog, and read the page again"]);
 }
 
 /**

@@ -61,6 +61,7 @@ const isOutage = (error) => [0, 502, 503, 504].some((status) => hasStatus(error,
 
 /** @param {unknown} [error] */
 function signedOut(error) {
+  document.querySelector("dialog")?.close();
   shownPage = undefined;
   app.replaceChildren(signInPage(error));
 }
@@ -103,6 +104,7 @@ async function read() {
 function enter(route) {
   const page = address(route.section, route.name);
   if (page === shownPage) return;
+  document.querySelector("dialog")?.close();
   const main = h("main", { tabindex: -1 }, banner, view);
   app.replaceChildren(frame(route, main));
   if (shownPage) main.focus();

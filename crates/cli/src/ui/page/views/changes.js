@@ -73,12 +73,15 @@ function sleepAction(tenant) {
 }
 
 /**
- * Makes a change fail if another tenant has got the name since the dialog was opened.
+ * Makes a change fail if the dialog has described another tenant with this name, or another class.
  * @param {T.Tenant} tenant
  */
-async function sameTenant({ name, uid }) {
+async function sameTenant({ name, uid, spec }) {
   const now = present((await placement.ExplainTenant({ name })).tenant);
-  if (now.uid !== uid) throw new Problem(409, `${name} is now another tenant, of ${now.spec?.owner}`, ["close this dialog"]);
+  if (now.uid !== uid)
+    throw new Problem(409, `the name ${name} now belongs to another tenant, of ${now.spec?.owner}`, ["close this dialog"]);
+  if (now.spec?.class !== spec?.class || now.spec?.version !== spec?.version)
+    throw new Problem(409, `the class of ${name} has changed`, ["close this dialog, and open it again"]);
   return { name, expectedRevision: now.revision };
 }
 

@@ -115,10 +115,11 @@ function remedyOfLostVolume(tenant, events) {
   const { backup, move, oldCopies } = present(tenant.status);
   const isSwitched = move?.stage === "MIGRATION_STAGE_ACTIVATE" || move?.stage === "MIGRATION_STAGE_SOAK";
   const cluster = isSwitched ? move.source : oldCopies.findLast(({ deleting }) => !deleting)?.cluster;
-  const [left, saved] = [events.findLast(({ kind }) => kind === "switched")?.time, backup?.newest?.time];
-  const moment = (/** @type {string | undefined} */ time) => (time ? new Date(time).toLocaleString() : "an unknown time");
-  const ages = `Cluster ${cluster} has an old copy from ${moment(left)}.${saved ? ` The newest backup is from ${moment(saved)}.` : ""} `;
-  const isBackupNewer = !!left && !!saved && Date.parse(saved) > Date.parse(left);
+  // Events and backups have different clocks, so only their revisions can be compared.
+  const [left, saved] = [events.findLast(({ kind }) => kind === "switched")?.revision, backup?.newest?.revision];
+  const isBackupNewer = !!left && !!saved && (saved.incarnation - left.incarnation || saved.index - left.index) >= 0;
+  const order = left ? `is ${isBackupNewer ? "newer" : "older"}` : "may be newer";
+  const ages = `Cluster ${cluster} has an old copy.${saved ? ` The newest backup ${order} than that copy.` : ""} `;
   if (cluster && !isBackupNewer) {
     const advice = `${ages}An operator can start the tenant with that copy. A purge would delete the copy.`;
     return { advice, button: action("Start the old copy…", () => revert(tenant.name, cluster, ages), "primary") };

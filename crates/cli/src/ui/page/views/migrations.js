@@ -1,8 +1,8 @@
 // Tenants that move: the list, the card on a tenant's page, and the dialogs that begin and control a migration.
 
 /** @import * as T from "../types.js" */
-import { allClusters, migrations, present } from "../api.js";
-import { ask, checkbox, perform, select } from "../dialog.js";
+import { allClusters, migrations, Problem, placement, present } from "../api.js";
+import { ask, checkbox, checkSame, perform, select } from "../dialog.js";
 import { h } from "../dom.js";
 import { bytes, capitalised, count, duration, label, money, NONE, number, sum } from "../format.js";
 import { action, badge, card, empty, facts, fromTo, heading, link, notice, progress, time } from "../parts.js";
@@ -182,8 +182,12 @@ function copyBar({ progress: copy }) {
  * The buttons that the stage allows. None of them loses data.
  * @param {T.Migration} migration
  */
-function controls({ tenant: name, source, target, stage, paused, volumes, oldCopies }) {
-  const control = (/** @type {T.ControlMigrationRequest_Action} */ action) => migrations.ControlMigration({ name, action });
+function controls({ id, tenant: name, source, target, stage, paused, volumes, oldCopies }) {
+  const control = async (/** @type {T.ControlMigrationRequest_Action} */ action) => {
+    // A queued move has no id yet.
+    if (stage !== "MIGRATION_STAGE_QUEUED") checkSame("move", id, (await migrations.GetMigration({ name })).migration);
+    return migrations.ControlMigration({ name, action });
+  };
   /** @type {(done: string) => (answer: T.ControlMigrationResponse) => string} */
   const warned = (done) => (answer) => [done, ...answer.warnings.map((warning) => `Warning: ${warning}.`)].join(" ");
   /** @type {(verb: string, change: T.ControlMigrationRequest_Action, title: string, text: string, done: string) => T.Content} */
@@ -258,6 +262,10 @@ export async function moveTenant(name, source) {
   const request = (/** @type {T.Values} */ { to, hold, soak, way }) => {
     return { name, to, options: { hold: !!hold, soak: soak || undefined, volumes: /** @type {T.VolumeWay} */ (way) } };
   };
+  const uid = () => placement.ExplainTenant({ name }).then(({ tenant }) => tenant?.uid);
+  const first = await uid().catch(() => undefined);
+  /** The target that the dialog has named last. */
+  let shown = /** @type {string | undefined} */ (undefined);
   ask({
     title: `Move ${name}`,
     text: "The volumes are copied while the tenant runs. It is stopped only for the last copy and a restart.",
@@ -271,6 +279,7 @@ export async function moveTenant(name, source) {
     async preview(values) {
       const { migration, forecast } = await migrations.MoveTenant({ ...request(values), dryRun: true });
       const { bytes: size, priceMicros, restart, waitsFor, lacks, unchecked, volumes } = present(forecast);
+      shown = migration?.target;
       return [
         facts([
           ["Goes to", migration?.target || NONE],
@@ -284,6 +293,13 @@ export async function moveTenant(name, source) {
         unchecked.map((text) => notice("warn", text)),
       ];
     },
-    run: (values) => migrations.MoveTenant(request(values)).then(() => `${name} begins to move.`),
+    async run(values) {
+      if (first && first !== (await uid())) throw new Problem(409, `the name ${name} now belongs to another tenant`, ["close this dialog"]);
+      const earlier = values.to || shown;
+      shown = (await migrations.MoveTenant({ ...request(values), dryRun: true })).migration?.target;
+      if (earlier && shown !== earlier) throw new Problem(409, `the best target is now ${shown}`, ["press Move again to accept it"]);
+      await migrations.MoveTenant(request(values));
+      return `${name} begins to move.`;
+    },
   });
 }

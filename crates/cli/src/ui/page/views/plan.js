@@ -178,7 +178,10 @@ async function failOver({ name, spec, staying }) {
   const saved = await withBackups(cluster).catch((/** @type {unknown} */ error) => perform(() => Promise.reject(error), ""));
   if (saved === undefined) return;
   const command = `roadstead plan apply ${name} --confirm-stopped --restore --recovery-key FILE --watch`;
-  const stays = losing > 0 ? ` ${count(losing, "tenant")} with data there will stay down, unless their data is restored or given up.` : "";
+  const stays =
+    losing > 0
+      ? ` ${count(losing, "tenant")} with data there will stay down, unless their data is restored, or given up with \`--accept-loss\`.`
+      : "";
   ask({
     title: `Fail over from ${cluster}?`,
     text: `Its tenants start in other clusters. If the cluster still runs, or starts again, they run twice.${stays}`,
@@ -190,7 +193,10 @@ async function failOver({ name, spec, staying }) {
       checkbox("isStopped", `I have made sure that ${cluster} is stopped for good`, true),
       staying.length > 0 &&
         saved === 0 &&
-        checkbox("acceptsLoss", `Give up the data of ${count(losing, "tenant")}: they start with empty volumes or older copies`),
+        checkbox(
+          "acceptsLoss",
+          `Give up the data of ${count(losing, "tenant")}: they get empty volumes or older copies, and Roadstead forgets ${cluster}`,
+        ),
       typedName(cluster),
     ],
     async run({ isStopped, acceptsLoss }) {

@@ -3,7 +3,7 @@
 /** @import * as T from "../types.js" */
 /** @import { Shares } from "../parts.js" */
 import { fleet, Problem, present, rollouts } from "../api.js";
-import { ask, checkbox, input, perform, select } from "../dialog.js";
+import { ask, checkbox, checkSame, input, perform, select } from "../dialog.js";
 import { h } from "../dom.js";
 import { capitalised, count, duration, label, number } from "../format.js";
 import { action, badge, card, empty, facts, heading, link, notice, progress, time, verdictNotice } from "../parts.js";
@@ -117,14 +117,19 @@ export function rolloutShares(counts) {
 /** @param {T.Rollout} rollout */
 function actions(rollout) {
   const name = rollout.class;
-  const control = (/** @type {T.ControlRolloutRequest_Action} */ action) => rollouts.ControlRollout({ class: name, action });
+  const isSame = async () => checkSame("roll-out", rollout.id, (await rollouts.GetRollout({ class: name })).rollout);
+  const control = (/** @type {T.ControlRolloutRequest_Action} */ action) =>
+    isSame().then(() => rollouts.ControlRollout({ class: name, action }));
   const undo = {
     title: `Undo the roll-out of ${name}?`,
     text: `The tenants that got version ${rollout.version} return to their previous versions. What the new version did to their data stays.`,
     verb: "Undo",
     isDangerous: true,
     preview: async () => dryRun(await rollouts.UndoRollout({ class: name, dryRun: true })),
-    run: () => rollouts.UndoRollout({ class: name }).then(() => `The tenants of ${name} return to their previous versions.`),
+    run: () =>
+      isSame()
+        .then(() => rollouts.UndoRollout({ class: name }))
+        .then(() => `The tenants of ${name} return to their previous versions.`),
   };
   const abort = {
     title: `Abort the roll-out of ${name}?`,
