@@ -76,7 +76,7 @@ function sleepAction(tenant) {
  * Makes a change fail if the dialog has described another tenant with this name, or another class.
  * @param {T.Tenant} tenant
  */
-async function sameTenant({ name, uid, spec }) {
+export async function sameTenant({ name, uid, spec }) {
   const now = present((await placement.ExplainTenant({ name })).tenant);
   if (now.uid !== uid)
     throw new Problem(409, `the name ${name} now belongs to another tenant, of ${now.spec?.owner}`, ["close this dialog"]);

@@ -9,7 +9,7 @@ import { inBackground } from "../pace.js";
 import { action, card, empty, facts, notice, tenantAction, time, whenRead } from "../parts.js";
 import { addressWith } from "../route.js";
 import { pagedTable } from "../table.js";
-import { gitWarning, isDeleted } from "./changes.js";
+import { gitWarning, isDeleted, sameTenant } from "./changes.js";
 
 /** How long the list of backups is shown before it is read again. The agent reads it from the store. */
 const LIST_LIFE_MS = 300_000;
@@ -142,6 +142,7 @@ async function restore(tenant) {
       ];
     },
     async run(values) {
+      await sameTenant(tenant);
       await backups.RestoreTenant({ tenant: name, backup: present((await chosen(values)).backup) });
       return `${name} is being restored.`;
     },
