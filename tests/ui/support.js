@@ -130,7 +130,7 @@ export function testSupport({ fleet, errors, browser, page }) {
     await card("Status").getByText("in the namespace team-a").waitFor();
     for (const button of ["Hibernate…", "Delete…"]) {
       await press(page(), button);
-      assert.match(await page().getByRole("dialog").innerText(), /namespace team-a.*bridge will/);
+      assert.match(await page().getByRole("dialog").innerText(), /namespace team-a.*bridge will (undo|not bring it back)/);
       await confirm(page(), "Cancel");
     }
   });
