@@ -85,7 +85,7 @@ async fn the_service_forgets_a_tenant(world: &Bridged) -> Result<()> {
     }
     until_tenant(world, "third", has_change).await?;
     world.roadstead(&format!("admin restore {backup} --i-know"))?;
-    // Until the clusters have reported, nobody knows whether these two tenants still run.
+    // Until the clusters have reported, the service cannot know whether these two tenants still run.
     world.kubectl("-n team delete tenant leaving --wait=false")?;
     world.until_reason(TEAM, "leaving", "ServiceUnavailable").await?;
     let reason = world.kubectl("-n team get tenant forgotten -o jsonpath={.status.conditions[0].reason}")?;
