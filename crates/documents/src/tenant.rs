@@ -27,7 +27,7 @@ use crate::sleep::TenantSleep;
 pub struct TenantSpec {
     /// Organisation that the tenant belongs to.
     pub owner: OwnerName,
-    /// Class and version, as in `shop@3.2.0`. Without a version, a new tenant gets the current one, and an existing tenant keeps its own.
+    /// Class and version, as in `shop@3.2.0`. Without a version, a tenant of this class keeps its own, and any other gets the current one.
     pub class: String,
     /// The namespace in which the tenant runs already. Only `adopt` sets it, and it never changes.
     #[serde(default, skip_serializing_if = "Option::is_none")]

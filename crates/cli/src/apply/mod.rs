@@ -109,7 +109,9 @@ async fn prepare(client: &Client, item: &Loaded, mode: ApplyOptions, volumes: &C
         return Ok(None);
     }
     outdated::check(item, &change)?;
-    if let Some(warning) = volumes.warning(&change) {
+    // If the service chooses the version, its answer has the warning.
+    let is_chosen = matches!(&change.desired, Object::Tenant(it) if it.spec.as_ref().is_some_and(|spec| spec.version.is_empty()));
+    if let Some(warning) = volumes.warning(&change).filter(|_| mode.dry_run || !is_chosen) {
         print_note!("warning: {warning}");
     }
     Ok(Some(change))

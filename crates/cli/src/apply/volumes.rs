@@ -1,7 +1,9 @@
 //! Finds the volumes that a change of the class version detaches. A renamed volume is one detached volume and one empty volume.
 
+use std::collections::BTreeMap;
+
 use roadstead_api::v1;
-use roadstead_client::Client;
+use roadstead_client::{Client, send};
 use roadstead_documents::change::Change;
 use roadstead_documents::document::Spec;
 use roadstead_documents::files::Loaded;
@@ -9,9 +11,14 @@ use roadstead_documents::object::Object;
 
 use crate::failure::{Exit, Failure};
 
-/// The class versions of the service, oldest first, followed by the new versions in the input.
+/// The class versions that changes may refer to.
 #[derive(Debug)]
-pub struct ClassVolumes(Vec<v1::Class>);
+pub struct ClassVolumes {
+    /// The class versions of the service, oldest first, followed by the new versions in the input.
+    classes: Vec<v1::Class>,
+    /// For each class, the version that a tenant gets if its document names none.
+    current_versions: BTreeMap<String, String>,
+}
 
 impl ClassVolumes {
     /// Reads the class versions. If the certificate may not read classes, only the versions in the input are known.
@@ -19,17 +26,19 @@ impl ClassVolumes {
     /// # Errors
     /// The call fails.
     pub async fn read(client: &Client, loaded: &[Loaded]) -> Result<Self, Failure> {
-        let mut classes = match client.classes(false).await.map_err(Failure::from) {
-            Err(failure) if failure.exit == Exit::Permission => Vec::new(),
+        let listed = send!(client, "list classes", fleet, list_classes, v1::ListClassesRequest::default());
+        let v1::ListClassesResponse { mut classes, current_versions, .. } = match listed.map_err(Failure::from) {
+            Err(failure) if failure.exit == Exit::Permission => v1::ListClassesResponse::default(),
             listed => listed?,
         };
         classes.sort_by_key(|class| class.revision.map(|revision| (revision.incarnation, revision.index)));
-        let mut all = Self(classes);
+        let mut all = Self { classes, current_versions: current_versions.into_iter().collect() };
         for item in loaded {
             if let Spec::Class(spec) = &item.document.spec
                 && all.find(&item.document.name, &spec.version).is_none()
             {
-                all.0.push(spec.to_wire(&item.document.name));
+                all.classes.push(spec.to_wire(&item.document.name));
+                all.current_versions.entry(item.document.name.clone()).or_insert_with(|| spec.version.clone());
             }
         }
         Ok(all)
@@ -45,7 +54,7 @@ impl ClassVolumes {
                 (self.find(&old.class, &old.version)?, self.find(&new.class, &new.version)?)
             }
             (None, Object::Class(new)) => {
-                let versions = self.0.iter().filter(|class| class.name == new.name);
+                let versions = self.classes.iter().filter(|class| class.name == new.name);
                 (versions.take_while(|class| class.version != new.version).last()?, &**new)
             }
             _ => return None,
@@ -58,7 +67,8 @@ impl ClassVolumes {
     }
 
     fn find(&self, name: &str, version: &str) -> Option<&v1::Class> {
-        self.0.iter().find(|class| class.name == name && class.version == version)
+        let version = if version.is_empty() { self.current_versions.get(name)?.as_str() } else { version };
+        self.classes.iter().find(|class| class.name == name && class.version == version)
     }
 }
 

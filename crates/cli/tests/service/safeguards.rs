@@ -62,6 +62,20 @@ async fn a_detached_volume_is_named() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn another_class_needs_no_version_and_names_the_detached_volume_once() {
+    let service = one_tenant().await;
+    let with_volume = class("1", "true") + "  volumes: [{name: data, size: 1Gi}]\n";
+    let other = class("7", "true").replace("job", "task");
+    service.with_input("apply", &[with_volume, other, tenant("worker", "job@1")].join("---\n")).await.exits(0);
+    for (command, code) in [("diff", 1), ("apply --dry-run", 0), ("apply", 0)] {
+        let ran = service.with_input(command, &tenant("worker", "task")).await.exits(code);
+        assert_eq!(ran.err.matches("task@7 detaches volume `data`").count(), 1, "{command}: {}", ran.err);
+    }
+    service.with_input("apply", &tenant("worker", "task@7")).await.exits(0).says("unchanged");
+    service.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_dry_run_refuses_what_apply_refuses() {
     let service = one_tenant().await;
     service.with_input("apply", &policy("quotas: {acme: {tenants: 2}}")).await.exits(0);

@@ -55,15 +55,8 @@ pub(super) fn check_class_change(state: &State, access: &Access, tenant: &Tenant
     else {
         return Ok(());
     };
-    // An operator has decided what the later versions of the tenant's own class reveal, so a client may always go on to these.
-    let is_reachable =
-        |it: &ClassVersion| it.name == new.name && it.created >= new.created && (it.name != old.name || it.created < old.created);
-    let shown = Published::read(old, &spec.name);
-    let reveals_more = |it: Published| {
-        it.client_logs && !shown.client_logs || it.outputs.values().any(|output| shown.outputs.values().all(|known| known != output))
-    };
     let is_too_small = |(volume, size): &(Name, Bytes)| state.detached_size(tenant.id, volume).is_some_and(|had| had > *size);
-    let effect = if state.classes().filter(|it| is_reachable(it)).any(|it| reveals_more(Published::read(it, &spec.name))) {
+    let effect = if reveals_more(state, &spec.name, old, new) {
         "it, or a later version, reveals further outputs or logs".to_owned()
     } else if let Some((volume, _)) = state.volume_sizes(spec).into_iter().find(is_too_small) {
         format!("it requests less than the size of the detached volume {volume}")
@@ -72,6 +65,17 @@ pub(super) fn check_class_change(state: &State, access: &Access, tenant: &Tenant
     };
     let message = format!("only an operator may give tenant {} the class {}@{}: {effect}", spec.name, new.name, new.version);
     Err(access.denied("CLASS_NOT_ALLOWED", message))
+}
+
+/// Whether `new`, or a later version of its class, reveals outputs or logs of a tenant that `old` withholds.
+pub(super) fn reveals_more(state: &State, tenant: &Name, old: &ClassVersion, new: &ClassVersion) -> bool {
+    // An operator has decided what the later versions of the tenant's own class reveal, so a client may always go on to these.
+    let is_reachable =
+        |it: &ClassVersion| it.name == new.name && it.created >= new.created && (it.name != old.name || it.created < old.created);
+    let shown = Published::read(old, tenant);
+    state.classes().filter(|it| is_reachable(it)).map(|it| Published::read(it, tenant)).any(|it| {
+        it.client_logs && !shown.client_logs || it.outputs.values().any(|output| shown.outputs.values().all(|known| known != output))
+    })
 }
 
 fn names_any_tenant(term: &AffinityTerm) -> bool {

@@ -47,6 +47,20 @@ pub(super) fn with_current_version(state: &State, spec: &v1::TenantSpec) -> Resu
     Ok(v1::TenantSpec { version, ..spec.clone() })
 }
 
+/// Whether an update with this mask sets the class and an empty version.
+pub(super) fn lacks_version(spec: &v1::TenantSpec, paths: &[String]) -> bool {
+    let sets = |field| paths.is_empty() || paths.iter().any(|path| [field, "*"].contains(&path.strip_prefix("spec.").unwrap_or(path)));
+    spec.version.is_empty() && Name::new(&spec.class).is_ok() && sets("class") && sets("version")
+}
+
+/// Gives an update that [lacks a version](lacks_version) the tenant's own version, or the current version of another class.
+pub(super) fn with_update_version(state: &State, stored: &TenantSpec, spec: &v1::TenantSpec) -> Result<v1::TenantSpec, ApiError> {
+    if stored.class.as_str() == spec.class {
+        return Ok(v1::TenantSpec { version: stored.version.clone(), ..spec.clone() });
+    }
+    with_current_version(state, spec)
+}
+
 /// The version that the last roll-out has completed, or else the newest one from before that roll-out. Only operators' commands decide it,
 /// so that one owner's tenants cannot choose a version for another's.
 pub(super) fn current_version(state: &State, class: &str) -> Option<String> {

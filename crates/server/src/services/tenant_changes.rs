@@ -23,8 +23,8 @@ use super::class_checks::{check_values, refuse_nul};
 use super::context::Context;
 use super::dry_run::{commit_or_try, try_request};
 use super::new_tenants::check_shared_uid;
-use super::owners::{check_update, confine};
-use super::place_request::PlaceRequest;
+use super::owners::{check_update, confine, reveals_more};
+use super::place_request::{PlaceRequest, lacks_version, with_update_version};
 use super::place_stream::acknowledgement;
 use super::rollout::with_override;
 use crate::auth::Access;
@@ -55,22 +55,26 @@ pub(super) async fn place(context: &Context, call: &ChangeCall<v1::PlaceTenantRe
 
 pub(super) async fn update(context: &Context, call: &ChangeCall<v1::UpdateTenantRequest>) -> Result<v1::UpdateTenantResponse, ApiError> {
     let paths = call.message.update_mask.as_ref().map(|mask| &mask.paths[..]).unwrap_or_default();
+    let needs_version = call.message.spec.as_ref().is_some_and(|spec| lacks_version(spec, paths));
     let (retry, (expected, name, wanted)) = call.check(|check, message| {
         let expected = check.expected_revision(message.expected_revision.as_ref());
         let name = check.name(At::Top("name"), &message.name);
         let spec = check.required(At::Top("spec"), message.spec.as_ref());
-        if let (true, Some(spec), Some(name)) = (paths.is_empty(), spec, &name) {
+        if let (true, Some(spec), Some(name)) = (paths.is_empty() && !needs_version, spec, &name) {
             let _ = tenant::spec_at(check, At::Top("spec"), Some(name.clone()), spec);
         } else if let Some(spec) = spec {
             let _ = tenant::merge(check, &mut v1::TenantSpec::default(), spec, paths);
         }
         Some((expected?, name?, spec?))
     })?;
-    let needs_current = !paths.is_empty() || call.access.only_owners().is_some() || !call.access.may_add_wildcards(&wanted.hostnames);
+    let needs_current =
+        needs_version || !paths.is_empty() || call.access.only_owners().is_some() || !call.access.may_add_wildcards(&wanted.hostnames);
     let (mut spec, current, retry) = if needs_current {
         let state = context.state(true).await?;
         let retry = call.attempt_on(&state, retry);
         let tenant = find_for_change(context, (&state, &call.access), &name, (!call.message.dry_run).then_some(retry)).await?;
+        let completed = needs_version.then(|| with_update_version(&state, &tenant.spec, wanted)).transpose()?;
+        let wanted = completed.as_ref().unwrap_or(wanted);
         let spec = match paths {
             [] => checked_spec(&name, wanted)?,
             paths => Check::all(|check| tenant::merged(check, &tenant.spec, wanted, paths))?,
@@ -87,10 +91,11 @@ pub(super) async fn update(context: &Context, call: &ChangeCall<v1::UpdateTenant
     let state = context.state(false).await?;
     check_shared_uid(&state, &spec)?;
     refuse_nul(&spec, || Some(state.tenant(name.as_str())?.spec))?;
-    let warnings = Vec::from_iter(
+    let mut warnings = Vec::from_iter(
         wakes_failed_version(&state, &spec)
             .then(|| format!("it starts with version {}, which has failed; see `roadstead rollout status {}`", spec.version, spec.class)),
     );
+    warnings.extend(state.tenant(name.as_str()).iter().flat_map(|tenant| class_warnings(&state, tenant, &spec)));
     let ask = Ask::UpdateTenant { spec: Box::new(spec.clone()), expected: expected.or(current) };
     let ask = context.with_confirmation(&call.access, call.message.i_know, &name, ask).await?;
     let ask = if call.message.undo_rollout { with_override(context.state(true).await?.level(), ask) } else { ask };
@@ -104,6 +109,25 @@ pub(super) async fn update(context: &Context, call: &ChangeCall<v1::UpdateTenant
         None => tenant_with_revision(context, &name, revision).await?,
     };
     Ok(v1::UpdateTenantResponse { tenant: Some(tenant), warnings })
+}
+
+/// Warns of the volumes that another class detaches, and of a change that a client cannot take back.
+fn class_warnings(state: &State, tenant: &Tenant, spec: &TenantSpec) -> Vec<String> {
+    let class = |spec: &TenantSpec| state.class(spec.class.as_str(), &spec.version);
+    let Some((old, new)) = class(&tenant.spec).zip(class(spec)).filter(|(old, new)| old.name != new.name) else { return Vec::new() };
+    let [from, to] = [old, new].map(|class| format!("{}@{}", class.name, class.version));
+    let (mut warnings, attached) = (Vec::new(), state.volume_sizes(spec));
+    let detached = state.volume_sizes(&tenant.spec).into_keys().filter(|volume| !attached.contains_key(volume));
+    let detached: Vec<String> = detached.map(|volume| format!("volume `{volume}`")).collect();
+    if !detached.is_empty() && tenant.phase.binding().is_some() {
+        warnings.push(format!("class {to} detaches {}: the data is kept, but no pod mounts it", detached.join(" and ")));
+    }
+    if reveals_more(state, &spec.name, new, old) {
+        warnings.push(format!(
+            "a caller with the role client cannot change back to {from}, because that class reveals further outputs or logs"
+        ));
+    }
+    warnings
 }
 
 pub(super) async fn release(context: &Context, call: &ChangeCall<v1::ReleaseTenantRequest>) -> Result<v1::ReleaseTenantResponse, ApiError> {

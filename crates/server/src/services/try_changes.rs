@@ -18,7 +18,7 @@ use super::class_checks::{check_class_in, check_values_with, schema_in};
 use super::context::Context;
 use super::dry_run::StateCopy;
 use super::new_tenants::check_shared_uid;
-use super::place_request::with_current_version;
+use super::place_request::{lacks_version, with_current_version, with_update_version};
 use crate::auth::Access;
 
 /// The most changes in one call. They take less than a second together.
@@ -99,12 +99,15 @@ impl DryRun {
         if !paths.is_empty() && paths != ["*"] {
             return Err(ApiError::invalid("update_mask", "must be empty or `*` in TryChanges: send the whole spec"));
         }
-        let stored = self.copy.state.tenant(&message.name).filter(|_| !paths.is_empty());
+        let stored = self.copy.state.tenant(&message.name);
+        let incomplete = stored.as_ref().zip(message.spec.as_ref().filter(|spec| lacks_version(spec, paths)));
+        let completed = incomplete.map(|(stored, spec)| with_update_version(&self.copy.state, &stored.spec, spec)).transpose()?;
+        let (stored, wanted) = (stored.filter(|_| !paths.is_empty()), completed.as_ref().or(message.spec.as_ref()));
         let (expected, spec) = Check::all(|check| {
             let expected = check.expected_revision(message.expected_revision.as_ref());
-            expected.zip(match stored.as_ref().zip(message.spec.as_ref()) {
+            expected.zip(match stored.as_ref().zip(wanted) {
                 Some((stored, wanted)) => tenant::merged(check, &stored.spec, wanted, paths),
-                None => tenant::spec(check, &message.name, message.spec.as_ref()),
+                None => tenant::spec(check, &message.name, wanted),
             })
         })?;
         self.change_tenant(spec, |spec| {

@@ -33,6 +33,36 @@ async fn a_client_cannot_attach_a_detached_volume_with_a_smaller_size() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_update_without_a_version_keeps_the_version_or_takes_the_current_one_of_another_class() {
+    let mut world = world().await;
+    for (class, version) in [("shop", "2.0.0"), ("blog", "3.0.0"), ("blog", "4.0.0"), ("wiki", "5.0.0")] {
+        world.fleet.put_class(put_class(class, version)).await.unwrap();
+    }
+    let unversioned =
+        |class: &str, paths| update("anvils", paths, v1::TenantSpec { class: class.into(), version: String::new(), ..spec("acme") });
+    for (class, paths, version) in [("shop", &[][..], "1.0.0"), ("blog", &[], "4.0.0"), ("wiki", &["class", "version"], "5.0.0")] {
+        let answer = world.placement.update_tenant(unversioned(class, paths)).await.unwrap().into_inner();
+        assert_eq!((answer.tenant.unwrap().spec.unwrap().version.as_str(), answer.warnings), (version, Vec::new()));
+    }
+    assert_eq!(reason(&world.placement.update_tenant(unversioned("none", &[])).await.unwrap_err()).1, "NOT_FOUND");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn another_class_warns_of_detached_volumes_and_of_a_way_back_that_is_closed_to_clients() {
+    let mut world = world().await;
+    let mut request = put_class("logs", "1.0.0");
+    let class = request.class.as_mut().unwrap();
+    class.template_json = json!({"clientLogs": true}).to_string();
+    class.volumes = vec![v1::VolumeSpec { name: "media".into(), size_bytes: 1 << 20, ..Default::default() }];
+    world.fleet.put_class(request).await.unwrap();
+    assert_eq!(world.placement.update_tenant(to("logs")).await.unwrap().into_inner().warnings, [""; 0]);
+    let mut client = Placement::new(world.connect("client", "shop", &["acme"]).await);
+    let warnings = client.update_tenant(to("shop")).await.unwrap().into_inner().warnings.join("\n");
+    assert!(warnings.contains("detaches volume `media`") && warnings.contains("cannot change back to logs@1.0.0"), "{warnings}");
+    assert_eq!(reason(&client.update_tenant(to("logs")).await.unwrap_err()).1, "CLASS_NOT_ALLOWED");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_retry_of_an_update_without_effect_undoes_no_later_change() {
     let mut world = world().await;
     let desire = |desired: v1::Desired| update("anvils", &["desired"], v1::TenantSpec { desired: desired.into(), ..spec("acme") });
