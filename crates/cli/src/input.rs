@@ -42,7 +42,7 @@ fn with_usual_settings(mut loaded: Vec<Loaded>) -> Vec<Loaded> {
     loaded
 }
 
-fn check_join(flags: &[String]) -> Result<(), String> {
+pub(crate) fn check_join(flags: &[String]) -> Result<(), String> {
     AgentSettings::from_flags(flags).map(drop)
 }
 

@@ -132,12 +132,23 @@ pub struct Known {
 /// # Errors
 /// All problems of all files.
 pub fn load(inputs: &[PathBuf], check_join: CheckJoin) -> Result<Vec<Loaded>, BadInput> {
+    load_adapted(inputs, check_join, Some)
+}
+
+/// Changes the YAML of a document before it is checked. `None` skips the document.
+pub type Adapt = fn(Node) -> Option<Node>;
+
+/// The same as [`load`], for files whose YAML needs `adapt` to become documents.
+///
+/// # Errors
+/// All problems of all files.
+pub fn load_adapted(inputs: &[PathBuf], check_join: CheckJoin, adapt: Adapt) -> Result<Vec<Loaded>, BadInput> {
     let (mut loaded, mut problems) = (Vec::new(), Vec::new());
     for input in inputs {
         match sources(input) {
             Ok(sources) => {
                 for source in sources {
-                    read_source(&source, check_join, &mut loaded, &mut problems);
+                    read_source(&source, check_join, adapt, &mut loaded, &mut problems);
                 }
             }
             Err(problem) => problems.push(problem),
@@ -161,9 +172,17 @@ pub fn load(inputs: &[PathBuf], check_join: CheckJoin) -> Result<Vec<Loaded>, Ba
 /// # Errors
 /// All problems.
 pub fn load_text(file: &str, folder: &Path, bytes: &[u8], check_join: CheckJoin) -> Result<Vec<Loaded>, BadInput> {
+    load_adapted_text(file, folder, bytes, check_join, Some)
+}
+
+/// The same as [`load_adapted`], for a text.
+///
+/// # Errors
+/// All problems.
+pub fn load_adapted_text(file: &str, folder: &Path, bytes: &[u8], check_join: CheckJoin, adapt: Adapt) -> Result<Vec<Loaded>, BadInput> {
     let (mut loaded, mut problems) = (Vec::new(), Vec::new());
     let source = Source { file: file.to_owned(), folder: folder.to_owned(), bytes: bytes.to_owned() };
-    read_source(&source, check_join, &mut loaded, &mut problems);
+    read_source(&source, check_join, adapt, &mut loaded, &mut problems);
     finish(loaded, problems)
 }
 
@@ -235,7 +254,7 @@ fn folder_files(folder: &Path) -> Result<Vec<PathBuf>, String> {
     if paths.is_empty() { Err("has no .yaml, .yml or .json file".to_owned()) } else { Ok(paths) }
 }
 
-fn read_source(source: &Source, check_join: CheckJoin, loaded: &mut Vec<Loaded>, problems: &mut Vec<Problem>) {
+fn read_source(source: &Source, check_join: CheckJoin, adapt: Adapt, loaded: &mut Vec<Loaded>, problems: &mut Vec<Problem>) {
     if source.bytes.len() as u64 > MAX_FILE_BYTES {
         problems.push(source.problem(None, "", format!("is larger than {MAX_FILE_BYTES} bytes")));
         return;
@@ -259,7 +278,7 @@ fn read_source(source: &Source, check_join: CheckJoin, loaded: &mut Vec<Loaded>,
         Ok(nodes) => {
             for node in nodes {
                 match unpacked(source, node) {
-                    Ok(nodes) => nodes.into_iter().for_each(|node| match read_document(source, node, check_join) {
+                    Ok(nodes) => nodes.into_iter().filter_map(adapt).for_each(|node| match read_document(source, node, check_join) {
                         Ok(item) => loaded.push(item),
                         Err(found) => problems.extend(found),
                     }),

@@ -113,6 +113,20 @@ async fn outdated_documents_are_refused_until_they_are_written() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_kubernetes_objects_of_the_bridge_are_written() {
+    let service = Service::start_with(0, |_| {}).await;
+    let fleet = [cluster("a", 100, ""), class("1", "true"), class("2", "true"), tenant("anvils", "job@1")];
+    service.with_input("apply", &fleet.join("---\n")).await.exits(0);
+    let objects = "apiVersion: v1\nkind: Namespace\nmetadata: {name: shops}\n---\napiVersion: roadstead.dev/v1\nkind: Tenant\n\
+                   metadata: {name: anvils, namespace: shops, annotations: {roadstead.dev/take-over: 'true'}}\n\
+                   spec: {owner: acme, labels: {plan: pro}, class: job@1}\n";
+    let file = service.write("objects.yaml", objects);
+    service.run(&["rollout", "job@2", "--write", &file]).await.exits(0);
+    assert_eq!(std::fs::read_to_string(&file).expect("the file"), objects.replace("job@1", "job@2"));
+    service.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_rollout_warns_of_the_volumes_that_it_detaches_and_of_a_missing_soak_time() {
     let service = Service::start_with(0, |_| {}).await;
     let with_volume = format!("{}  volumes: [{{name: data, size: 1Mi}}]\n", class("1", "true"));

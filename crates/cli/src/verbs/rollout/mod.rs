@@ -24,7 +24,6 @@ use roadstead_wire::rollout::{wire_cohort, wire_failure_limit};
 use self::document::headline;
 use crate::connection::{Connection, parse_span};
 use crate::failure::{Exit, Failure, joined};
-use crate::input::load;
 use crate::output::flags::Output;
 use crate::output::{Format, print_line, print_note};
 use crate::verbs::suggestions::suggest;
@@ -290,7 +289,7 @@ impl BeginFlags {
             return Err(Failure::usage("--write cannot update stdin; name files or folders"));
         }
         if !self.write.is_empty() {
-            load(&self.write)?;
+            write::load(&self.write)?;
         }
         self.common.connection.connect()
     }

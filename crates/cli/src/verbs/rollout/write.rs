@@ -10,14 +10,14 @@ use std::path::{Path, PathBuf};
 
 use roadstead_api::v1;
 use roadstead_client::{Client, send};
-use roadstead_documents::document::Spec;
-use roadstead_documents::files::Loaded;
+use roadstead_documents::document::{Kind, Spec};
+use roadstead_documents::files::{BadInput, Loaded, load_adapted, load_adapted_text};
 use roadstead_documents::tenant::ClassRef;
-use roadstead_documents::tree::Place;
+use roadstead_documents::tree::{Node, Place, Value};
 use serde::Serialize;
 
 use crate::failure::Failure;
-use crate::input::{load, load_text};
+use crate::input::check_join;
 use crate::output::{Format, out, print_line, print_note};
 use crate::whole_file;
 
@@ -59,6 +59,31 @@ pub(super) async fn write(client: &Client, paths: &[PathBuf], dry_run: bool, for
 pub(super) async fn write_after_rollout(client: &Client, paths: &[PathBuf]) -> Result<(), Failure> {
     update(client, paths, false).await?.iter().for_each(|edit| print_note!("{}", edit.line()));
     Ok(())
+}
+
+/// Reads documents, and the Kubernetes objects of the bridge.
+pub(super) fn load(paths: &[PathBuf]) -> Result<Vec<Loaded>, BadInput> {
+    load_adapted(paths, check_join, as_document)
+}
+
+/// Drops the fields that only a Kubernetes object of the kind `Tenant` has. Skips objects of other API groups, such as a Namespace.
+fn as_document(mut node: Node) -> Option<Node> {
+    let text = |key: &str| node.get(key).and_then(Node::text);
+    if text("apiVersion").is_some_and(|version| !version.starts_with("roadstead")) {
+        return None;
+    }
+    if text("kind") == Some(Kind::Tenant.name())
+        && let Value::Map(entries) = &mut node.value
+    {
+        for entry in entries {
+            match (entry.key.as_str(), &mut entry.value.value) {
+                ("metadata", Value::Map(fields)) => fields.retain(|field| field.key == "name"),
+                ("spec", Value::Map(fields)) => fields.retain(|field| field.key != "labels"),
+                _ => {}
+            }
+        }
+    }
+    Some(node)
 }
 
 async fn update(client: &Client, paths: &[PathBuf], dry_run: bool) -> Result<Vec<Edit>, Failure> {
@@ -152,7 +177,9 @@ fn find_value(text: &str, lines: &[usize], edit: &Edit) -> Option<usize> {
 /// Whether the new text has the same documents as the old text, except for the edits.
 fn differs_only_by(file: &str, old: &str, new: &str, edits: &[&Edit]) -> bool {
     let folder = Path::new(file).parent().unwrap_or(Path::new("."));
-    let [Ok(old), Ok(new)] = [old, new].map(|text| load_text(file, folder, text.as_bytes())) else { return false };
+    let [Ok(old), Ok(new)] = [old, new].map(|text| load_adapted_text(file, folder, text.as_bytes(), check_join, as_document)) else {
+        return false;
+    };
     let wanted: BTreeMap<&str, &String> = edits.iter().map(|edit| (edit.tenant.as_str(), &edit.to)).collect();
     let expected = old.into_iter().map(|Loaded { mut document, .. }| {
         if let (Spec::Tenant(tenant), Some(class)) = (&mut document.spec, wanted.get(document.name.as_str())) {
