@@ -167,7 +167,8 @@ impl Logout {
   roadstead whoami
   roadstead whoami -o json | jq -r .expires
 
-The exit code is 6 if the certificate has expired or its login has ended. It is 0 if the service does not answer.")]
+Exit codes: 0 if the service accepts the certificate; 6 if it has expired, or its login has ended;
+5 if no replica answers, which is also the case for a revoked certificate.")]
 pub struct Whoami {
     #[command(flatten)]
     output: Report,
@@ -177,19 +178,28 @@ pub struct Whoami {
 
 impl Whoami {
     /// # Errors
-    /// The certificate cannot be read, or the service refuses it.
+    /// The certificate cannot be read, or the service does not confirm it.
     pub async fn run(self) -> Result<(), Failure> {
         let context = self.connection.resolve()?;
         let identity = Identity::of(&context)?;
         let client = Client::new(&context, self.connection.timeout.min(PATIENCE))?;
-        match client.tenants("", true, 1).await.map_err(Failure::from) {
-            Ok(_) => {}
-            Err(failure) if failure.exit == Exit::Permission => return Err(failure),
-            Err(failure) => print_note!("note: the service has not confirmed the certificate: {}", failure.message),
-        }
+        client.tenants("", true, 1).await.map_err(|error| unconfirmed(&identity, error.into()))?;
         let Identity { name, caller, expires, servers, .. } = &identity;
         let (role, servers) = (rights(&identity), servers.join(", "));
         self.output.text(&format!("Name     {name}\nRole     {role}\nCaller   {caller}\nExpires  {expires}\nService  {servers}\n"));
         self.output.document(&identity)
     }
+}
+
+/// Replicas refuse a revoked certificate in the TLS handshake, so the failure has the same kind as that of an outage.
+fn unconfirmed(identity: &Identity, failure: Failure) -> Failure {
+    if failure.exit == Exit::Permission {
+        return failure;
+    }
+    let message = format!("the service has not confirmed the certificate of {}: {}", identity.caller, failure.message);
+    Failure { message, ..failure }.hint(if identity.login.is_some() {
+        "if the replicas run, the portal's issuer may be revoked or replaced: `roadstead login` logs in again"
+    } else {
+        "if the replicas run, the certificate may be revoked: `roadstead pki issue` issues another"
+    })
 }
