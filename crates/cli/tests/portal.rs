@@ -1,6 +1,7 @@
 //! The portal in front of real replicas, as callers with HTTP see it.
 
 mod calls;
+mod logins;
 mod owners;
 mod programs;
 mod tokens;

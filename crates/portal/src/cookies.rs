@@ -1,4 +1,4 @@
-//! The portal's two cookies, and the check that a request with a session comes from the portal's own page.
+//! The portal's cookies, and the check that a request with a session comes from the portal's own page.
 //!
 //! With the prefix `__Host-`, browsers accept a cookie only from this host and over TLS. So a tenant on a sibling domain cannot plant one.
 
@@ -15,6 +15,9 @@ pub(crate) struct Cookie {
 
 /// The secret of a login's token. The token expires first.
 pub(crate) const SESSION: Cookie = Cookie { name: "__Host-roadstead", same_site: "Strict", life_s: 24 * 3600 };
+/// A copy of [`SESSION`], with which the browser's next login ends this login. Browsers do not send a `Strict` cookie when they return from
+/// the provider's site. The copy authorises no call.
+pub(crate) const LAST_SESSION: Cookie = Cookie { name: "__Host-roadstead-last", same_site: "Lax", ..SESSION };
 /// The secret from which the seeds of a browser's logins follow. The browser must send it when it returns from the provider's site.
 pub(crate) const SEED: Cookie = Cookie { name: "__Host-roadstead-login", same_site: "Lax", life_s: 15 * 60 };
 

@@ -9,7 +9,7 @@ use roadstead_server::config::free_loopback_address;
 use super::World;
 
 /// A process that gets SIGTERM when this value is dropped.
-struct Running(Child);
+pub(super) struct Running(pub(super) Child);
 
 impl Drop for Running {
     fn drop(&mut self) {
@@ -18,13 +18,13 @@ impl Drop for Running {
     }
 }
 
-fn roadstead(folder: &Path, arguments: &str) -> Command {
+pub(super) fn roadstead(folder: &Path, arguments: &str) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_roadstead"));
     command.args(arguments.split(' ')).current_dir(folder).env_remove("ROADSTEAD_LOG");
     command
 }
 
-fn shell(folder: &Path, script: &str) -> String {
+pub(super) fn shell(folder: &Path, script: &str) -> String {
     let output = Command::new("sh").args(["-c", script]).current_dir(folder).env("no_proxy", "*").output().expect("a shell");
     assert!(output.status.success(), "{script}: {}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).expect("UTF-8")

@@ -25,7 +25,7 @@ use super::messages::{
 };
 use super::people::{self, CALLBACK, refusal_of_provider};
 use super::provider::refused;
-use crate::cookies::{SEED, SESSION, session_secret};
+use crate::cookies::{LAST_SESSION, SEED, SESSION, session_secret};
 use crate::errors::Problem;
 use crate::exchange::{JSON, TEXT, bearer, redirect, respond};
 use crate::session::End;
@@ -111,9 +111,14 @@ impl LoginRequest<'_> {
         let code =
             field("code").ok_or_else(|| refused(refusal_of_provider(field("error").unwrap_or("no code"), field("error_description"))))?;
         let caller = provider.by_browser(code, &seed).await?;
+        // Once its cookie is replaced, the browser could not sign out of the earlier login.
+        if let Some(replaced) = LAST_SESSION.find(&self.head.headers) {
+            self.end(replaced).await?;
+        }
         let (secret, _) = self.grants.begin(&caller, PERSON_LIFE).await?;
         let mut response = redirect("/")?;
         response.headers_mut().append(SET_COOKIE, SESSION.set(&secret));
+        response.headers_mut().append(SET_COOKIE, LAST_SESSION.set(&secret));
         Ok(response)
     }
 
@@ -132,13 +137,22 @@ impl LoginRequest<'_> {
         Ok(Granted { certificate: self.grants.certificate(&login, &key)?, authorities, servers, secret })
     }
 
-    /// Succeeds also if the login has ended already.
     async fn logout(&self) -> Result<Response<Body>, Problem> {
-        let (headers, tokens) = (&self.head.headers, self.grants.tokens);
+        let headers = &self.head.headers;
         let secret = match bearer(headers) {
             Some(secret) => secret,
             None => session_secret(headers, &self.issuers.people()?.registration.origin)?,
         };
+        self.end(secret).await?;
+        let mut response = respond(StatusCode::OK, JSON, "{}\n");
+        response.headers_mut().append(SET_COOKIE, SESSION.remove());
+        response.headers_mut().append(SET_COOKIE, LAST_SESSION.remove());
+        Ok(response)
+    }
+
+    /// Ends the login with this secret. Succeeds also if the login has ended already.
+    async fn end(&self, secret: &str) -> Result<(), Problem> {
+        let tokens = self.grants.tokens;
         match tokens.find(secret, false).await {
             Ok(login) if login.is_login() => {
                 self.grants.end(&login).await?;
@@ -149,9 +163,7 @@ impl LoginRequest<'_> {
             Err(End::Invalid) => {}
             Err(end) => return Err(ApiError::from(end).into()),
         }
-        let mut response = respond(StatusCode::OK, JSON, "{}\n");
-        response.headers_mut().append(SET_COOKIE, SESSION.remove());
-        Ok(response)
+        Ok(())
     }
 
     fn read<T: DeserializeOwned>(&self) -> Result<T, ApiError> {
