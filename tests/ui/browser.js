@@ -38,8 +38,16 @@ export function launch() {
  * @param {string} address
  * @param {string[]} errors Receives exceptions of the page, and violations of its Content-Security-Policy.
  */
-export async function open(browser, address, errors) {
-  const page = await browser.newPage({ viewport: WINDOW, locale: "en-GB", timezoneId: "UTC" });
+export const open = async (browser, address, errors) =>
+  load(await browser.newPage({ viewport: WINDOW, locale: "en-GB", timezoneId: "UTC" }), address, errors);
+
+/**
+ * Like `open`, for a new tab.
+ * @param {Page} page
+ * @param {string} address
+ * @param {string[]} errors
+ */
+export async function load(page, address, errors) {
   page.setDefaultTimeout(HUNG_AFTER_MS);
   page.on("pageerror", (error) => errors.push(String(error.stack)));
   page.on("console", (message) => /Content.Security.Policy|Trusted/.test(message.text()) && errors.push(message.text()));
@@ -96,6 +104,39 @@ export async function confirm(page, name) {
   await dialog.waitFor({ state: "detached" }).catch(async (cause) => {
     throw new Error(`the dialog stays open: ${await dialog.innerText()}`, { cause });
   });
+}
+
+/**
+ * Presses the dialog's button, waits for a refusal with this text, and closes the dialog.
+ * @param {Page} page
+ * @param {string} name
+ * @param {string} text
+ */
+export async function refuse(page, name, text) {
+  const dialog = page.getByRole("dialog");
+  await dialog.getByRole("button", { name, exact: true }).click();
+  await dialog.getByRole("alert").getByText(text).waitFor();
+  await confirm(page, "Cancel");
+}
+
+/**
+ * Edits the real answers of a method. Returns the function that ends this.
+ * @param {Page} page
+ * @param {string} method
+ * @param {(answer: ReturnType<typeof JSON.parse>) => unknown} edit
+ */
+export async function editAnswers(page, method, edit) {
+  let isActive = true;
+  // The route stays, because its removal would fail the requests that are under way.
+  await page.route(`**/${method}`, async (route) => {
+    if (!isActive) return route.fallback();
+    const json = await (await route.fetch()).json();
+    edit(json);
+    await route.fulfill({ json });
+  });
+  return () => {
+    isActive = false;
+  };
 }
 
 /**

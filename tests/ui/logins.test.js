@@ -6,7 +6,7 @@ import { createPublicKey } from "node:crypto";
 import { cp, readdir, readFile, rename, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { after, afterEach, before } from "node:test";
-import { launch, open, press, visit } from "./browser.js";
+import { launch, load, open, press, visit } from "./browser.js";
 import { application, documentOf, Fleet, until } from "./fleet.js";
 import { test } from "./ordered.js";
 import { CLIENT, enterPassword, LoginProvider } from "./provider.js";
@@ -227,6 +227,28 @@ test("two tabs log in at once, a page outlasts an outage, and one command ends a
     async () => (await post(`${url}/identity`, session)).status === 401,
     () => "the portal still accepts the cookie",
   );
+});
+
+test("all tabs follow when another person logs in, and when one tab signs out", async () => {
+  const context = await browser.newContext();
+  const first = await load(await context.newPage(), `${url}/login`, errors);
+  await enterPassword(first, "ada");
+  await sessionOf(first);
+  await visit(first, "/tenants/bolt-store");
+  await press(first, "Hibernate…");
+  // Without the provider's cookies, the provider asks for an account again.
+  await context.clearCookies({ name: /^_session/ });
+  const second = await load(await context.newPage(), `${url}/login`, errors);
+  await enterPassword(second, "sam");
+  await first.locator("aside").getByText("sam@example.com").waitFor();
+  await first.getByRole("heading", { name: "bolt-store" }).waitFor();
+  assert.equal(await first.locator("main button, dialog").count(), 0, "a viewer has no buttons");
+
+  // With a paused clock, no refresh can notice that the session has ended.
+  await context.clock.pauseAt(Date.now() + 1000);
+  await press(second, "Sign out");
+  await first.getByRole("button", { name: "Sign in" }).waitFor();
+  await context.close();
 });
 
 test("a refused login names the claim", async () => {

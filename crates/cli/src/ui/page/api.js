@@ -10,6 +10,8 @@ const RETURN = "roadstead-return";
 const REFUSALS = ["FAILED_PRECONDITION", "RESOURCE_EXHAUSTED", "UNIMPLEMENTED", "INTERNAL", "DATA_LOSS"];
 /** The most objects that the service returns in one page. */
 const MAX_PAGE_SIZE = 5000;
+/** How long `clockLagMs` is used before it is read again. An outage that the page has noticed ends this time. */
+const CLOCK_LAG_LIFE_MS = 60_000;
 
 /** A failed call, with next steps for the user. */
 export class Problem extends Error {
@@ -56,6 +58,11 @@ async function post(path, request = {}, secret = localStorage.getItem(KEY)) {
 /** @type {T.Identity} */
 export let identity = { role: "", name: "", servers: [] };
 
+/** The tabs of a browser share one session. Each tab announces the session's holder, and tabs that show another holder load again. */
+const tabs = new BroadcastChannel(KEY);
+const holder = () => `${identity.role}:${identity.name}`;
+tabs.onmessage = ({ data }) => data === holder() || location.reload();
+
 /**
  * Exchanges the token of a link for a session.
  * @param {string} token
@@ -67,6 +74,7 @@ export async function signIn(token) {
 /** Reads `identity`. Fails if this browser has no session. */
 export async function identify() {
   identity = await post("/identity");
+  tabs.postMessage(holder());
   const earlier = sessionStorage.getItem(RETURN);
   sessionStorage.removeItem(RETURN);
   if (earlier) history.replaceState(null, "", earlier);
@@ -81,6 +89,7 @@ export function logIn() {
 /** Ends the session at a portal. */
 export async function logOut() {
   await post("/logout");
+  tabs.postMessage(null);
   location.reload();
 }
 
@@ -125,17 +134,38 @@ export const rollouts = service("RolloutService");
 /** @type {T.Calls<T.SpillService>} */
 export const spill = service("SpillService");
 
-/** All clusters, sorted by name. */
-export async function allClusters() {
-  const clusters = [];
+/** How far the service's clock is behind the wall clock. The service's clock stops during outages. */
+export let clockLagMs = 0;
+let clockLagDueMs = 0;
+
+/**
+ * Updates `clockLagMs` if it is old. Only the answer about usage has the lag. For a month without usage, the service reads no tenant.
+ * @param {boolean} isAfterFailure
+ */
+export async function readClockLag(isAfterFailure) {
+  if (!isAfterFailure && performance.now() < clockLagDueMs) return;
+  const { clockLag } = await usage.GetUsage({ month: "2000-01" });
+  [clockLagMs, clockLagDueMs] = [Number.parseFloat(clockLag ?? "0") * 1000, performance.now() + CLOCK_LAG_LIFE_MS];
+}
+
+/**
+ * Reads all pages of a list.
+ * @template {{nextPageToken: string}} Page
+ * @param {(paging: {pageSize: number, pageToken: string}) => Promise<Page>} list
+ */
+export async function allPages(list) {
+  const pages = [];
   let pageToken = "";
   do {
-    const page = await fleet.ListClusters({ pageSize: MAX_PAGE_SIZE, pageToken });
-    clusters.push(...page.clusters);
+    const page = await list({ pageSize: MAX_PAGE_SIZE, pageToken });
+    pages.push(page);
     pageToken = page.nextPageToken;
   } while (pageToken);
-  return clusters;
+  return pages;
 }
+
+/** All clusters, sorted by name. */
+export const allClusters = async () => (await allPages(fleet.ListClusters)).flatMap(({ clusters }) => clusters);
 
 /**
  * A field that the service always sets, although its type allows it to be absent.

@@ -5,7 +5,7 @@
 import { spill } from "./api.js";
 import { timeChart } from "./chart.js";
 import { h } from "./dom.js";
-import { amount, HOUR_MS, NONE, number, relative, sum } from "./format.js";
+import { amount, HOUR_MS, NONE, number, relative, secondsUntil, sum } from "./format.js";
 import { empty, meter, time } from "./parts.js";
 import { choiceFilter } from "./table.js";
 
@@ -90,7 +90,7 @@ export async function histories(cluster, hours) {
 /** @param {string | undefined} fullTime */
 export function fullAt(fullTime) {
   if (!fullTime) return NONE;
-  return Date.parse(fullTime) <= Date.now() ? "now" : time(fullTime);
+  return secondsUntil(fullTime) <= 0 ? "now" : time(fullTime);
 }
 
 /** Lets the user choose the hours that `chosenHours` returns. */

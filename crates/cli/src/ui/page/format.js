@@ -1,5 +1,8 @@
 // Writes numbers, sizes, times and names of states for people.
 
+/** @import * as T from "./types.js" */
+import { clockLagMs } from "./api.js";
+
 /** Milliseconds of an hour. */
 export const HOUR_MS = 3_600_000;
 /** Units of durations in seconds, largest first. */
@@ -71,11 +74,19 @@ function span(seconds) {
 export const duration = (value) => (value ? span(Number.parseFloat(value)) : NONE);
 
 /**
+ * Negative for a time in the past.
+ * @param {string} time A time of the API.
+ * @param {T.Clock} [clock]
+ */
+export const secondsUntil = (time, clock = "service") => (Date.parse(time) - Date.now() + (clock === "service" ? clockLagMs : 0)) / 1000;
+
+/**
  * As in `5 min ago` and `in 3 d`.
  * @param {string} time A time of the API.
+ * @param {T.Clock} [clock]
  */
-export function relative(time) {
-  const seconds = (Date.parse(time) - Date.now()) / 1000;
+export function relative(time, clock) {
+  const seconds = secondsUntil(time, clock);
   if (Math.abs(seconds) < 60) return seconds > 1 ? "within a minute" : "just now";
   return seconds > 0 ? `in ${span(seconds)}` : `${span(-seconds)} ago`;
 }

@@ -5,7 +5,7 @@
 // their cards), `frame.js` (what surrounds a view).
 
 /** @import * as T from "./types.js" */
-import { hasStatus, identify, signIn } from "./api.js";
+import { hasStatus, identify, readClockLag, signIn } from "./api.js";
 import { h, show } from "./dom.js";
 import { frame, restoreTheme, SECTIONS, signInPage } from "./frame.js";
 import { forgetReads, wantedPauseMs } from "./pace.js";
@@ -79,6 +79,8 @@ async function read() {
   const load = (route.name ? section?.one : section?.all) ?? (async () => empty("There is no such page"));
   let leastPauseMs = REFRESH_MS;
   try {
+    // The banner has content if the last read has failed or was slow. An older service refuses the call, and the page works without the lag.
+    await readClockLag(banner.hasChildNodes()).catch((/** @type {unknown} */ error) => isOutage(error) && Promise.reject(error));
     const content = await load(route);
     if (own !== latestRead) return;
     show(banner, false);

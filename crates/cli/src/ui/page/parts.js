@@ -82,8 +82,12 @@ export function links(section, names, total) {
 /** @param {{source: string, target: string}} move */
 export const fromTo = ({ source, target }) => [link("clusters", source), " → ", target ? link("clusters", target) : "chosen later"];
 
-/** @param {string | undefined} value A time of the API. */
-export const time = (value) => (value ? h("time", { datetime: value, title: new Date(value).toLocaleString() }, relative(value)) : NONE);
+/**
+ * @param {string | undefined} value A time of the API.
+ * @param {T.Clock} [clock]
+ */
+export const time = (value, clock) =>
+  value ? h("time", { datetime: value, title: new Date(value).toLocaleString() }, relative(value, clock)) : NONE;
 
 /**
  * A button for operators.

@@ -42,6 +42,9 @@ export type Route = { section: string; name: string; query: URLSearchParams };
 /** Reads what a page shows, and returns its content. */
 export type View = (route: Route) => Promise<Content>;
 
+/** Backups and trial restores have the times of wall clocks. Other times follow the service's clock, which stops during outages. */
+export type Clock = "service" | "wall";
+
 /** The meaning of a colour. */
 export type Tone = "good" | "busy" | "warn" | "bad" | "quiet";
 

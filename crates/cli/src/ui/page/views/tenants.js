@@ -127,6 +127,16 @@ function filterTerms(query) {
 }
 
 /**
+ * When a tenant's trouble began. A warning about backups begins with the newest backup, and therefore has the time of a wall clock.
+ * @param {T.Tenant} tenant
+ */
+export function troubleTime({ status }) {
+  const { trouble, backup } = status ?? {};
+  const isOfBackups = trouble?.kind === "KIND_WARNING" && !!backup && (!backup.newest || backup.newest.time === trouble.since);
+  return time(trouble?.since, isOfBackups ? "wall" : "service");
+}
+
+/**
  * Tenants with the messages of their troubles.
  * @param {T.Tenant[]} tenants
  */
@@ -136,7 +146,7 @@ export const troubleTable = (tenants) =>
       { title: "Tenant", cell: ({ name, spec }) => [link("tenants", name), h("p.quiet", spec?.owner)] },
       { title: "State", cell: tenantBadges },
       { title: "Trouble", look: "text", cell: ({ status }) => prose(capitalised(status?.trouble?.why ?? "")) },
-      { title: "Began", look: "number", cell: ({ status }) => time(status?.trouble?.since) },
+      { title: "Began", look: "number", cell: troubleTime },
     ],
     tenants,
     ({ name }) => name,
