@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { confirm, enter, open, picture, press, untilRows, untilState } from "./browser.js";
+import { confirm, editAnswers, enter, open, picture, press, refuse, untilRows, untilState, visit } from "./browser.js";
 import { documentOf, MARKUP, until } from "./fleet.js";
 import { test } from "./ordered.js";
 
@@ -174,22 +174,67 @@ export function testSupport({ fleet, errors, browser, page }) {
     await untilState(page(), "Aborted");
   });
 
-  test("a deletion says what happens to the volumes, and spares another tenant that has got the name", async () => {
+  test("a deletion says what happens to the volumes", async () => {
     await enter(page(), "/tenants/handbook");
     await press(page(), "Delete…");
-    await page()
-      .getByRole("dialog")
-      .getByText(/Its volumes are kept for \d|at once and for good/)
-      .waitFor();
-    await page().route("**/ExplainTenant", async (route) => {
-      const real = await (await route.fetch()).json();
-      await route.fulfill({ json: { ...real, tenant: { ...real.tenant, uid: "another" } } });
-    });
-    await page().getByLabel("Type handbook to confirm").fill("handbook");
-    await page().getByRole("dialog").getByRole("button", { name: "Delete" }).click();
-    await page().getByRole("dialog").getByText("now belongs to another tenant").waitFor();
-    await page().unrouteAll({ behavior: "wait" });
+    await page().getByRole("dialog").getByText("no retention time: its volumes are deleted at once").waitFor();
     await confirm(page(), "Cancel");
+  });
+
+  test("a restore spares a made-up tenant that has got the name while the dialog was open", async () => {
+    await press(page(), "Restore…");
+    await page().getByLabel("Type handbook to confirm").fill("handbook");
+    const endEdits = await editAnswers(page(), "ExplainTenant", ({ tenant }) => (tenant.uid = "another"));
+    await refuse(page(), "Restore", "now belongs to another tenant");
+    endEdits();
+    assert.equal((await fleet.run("events", "handbook")).match(/gets the backup of/g)?.length, 1, "only the earlier restore has begun");
+  });
+
+  test("a made-up aborted restore leads the tenant's page for a week", async () => {
+    const event = { kind: "restore-aborted", message: "", time: new Date() };
+    const edits = [
+      await editAnswers(page(), "ListTenantEvents", ({ events }) => events.push(event)),
+      await editAnswers(page(), "ExplainTenant", ({ tenant: { status } }) => {
+        Object.assign(status.backup, { error: "damaged", restore: { stage: "RESTORE_STAGE_ABORTED", error: "the backup is damaged" } });
+        status.trouble = { kind: "KIND_WARNING", why: "its backup has failed" };
+      }),
+    ];
+    await visit(page(), "/tenants/handbook");
+    await untilState(page(), "Restore aborted");
+    assert.match(await card("Status").innerText(), /Aborted: the backup is damaged\s+No data was restored/);
+    assert.deepEqual(await mainButton().allInnerTexts(), ["Restore…"]);
+    event.time = new Date(Date.now() - 8 * 24 * HOUR_MS);
+    await visit(page(), "/tenants/handbook");
+    assert.doesNotMatch(await card("Status").innerText(), /Aborted/);
+    for (const end of edits) end();
+  });
+
+  test("after a made-up outage, ages follow the service's clock, and ages of backups the wall clock", async () => {
+    const hoursAgo = (/** @type {number} */ hours) => new Date(Date.now() - hours * HOUR_MS);
+    let clockLag = "0s";
+    const edits = [
+      await editAnswers(page(), "GetUsage", (answer) => Object.assign(answer, { clockLag })),
+      await editAnswers(page(), "ExplainTenant", ({ tenant }) => {
+        tenant.createTime = hoursAgo(5);
+        tenant.status.backup.newest.time = hoursAgo(4);
+        tenant.status.trouble = { kind: "KIND_WARNING", why: "its backup is late", since: tenant.status.backup.newest.time };
+      }),
+    ];
+    await visit(page(), "/tenants/handbook");
+    await card("Details").getByText("5 h ago").waitFor();
+    const refresh = () => page().evaluate(() => dispatchEvent(new Event("refresh")));
+    let isDown = true;
+    await page().route("**/ExplainTenant", (route) =>
+      isDown ? route.fulfill({ status: 503, json: { message: "no leader" } }) : route.fallback(),
+    );
+    await refresh();
+    await page().getByRole("alert").getByText("No leader").waitFor();
+    [isDown, clockLag] = [false, "10800s"];
+    await refresh();
+    await card("Details").getByText("2 h ago").waitFor();
+    for (const name of ["Status", "Backups"]) assert.match(await card(name).innerText(), /4 h ago/, name);
+    for (const end of edits) end();
+    await visit(page(), "/tenants/handbook");
   });
 
   test("the remedy of a volume that is lost after a move is the old copy", async () => {
@@ -305,6 +350,9 @@ export function testSupport({ fleet, errors, browser, page }) {
     await card("Recent changes", client).waitFor();
     assert.deepEqual(await buttons(client), ["Delete…", "Hibernate…", "Back up now", "Restore…"]);
     assert.equal(await client.locator("a[href^='#/clusters'], [role=alert]").count(), 0);
+    await press(client, "Delete…");
+    await client.getByText(/may be deleted at once and for good. Your role cannot read whether the class wiki@1 keeps/).waitFor();
+    await confirm(client, "Cancel");
     await press(client, "Back up now");
     await client.getByText("A backup of handbook is requested").waitFor();
     await client.close();

@@ -1,7 +1,7 @@
 // Carries out changes: asks for options or a confirmation, shows a dry run, and reports the result.
 
 /** @import * as T from "./types.js" */
-import { Problem } from "./api.js";
+import { Problem, placement, present } from "./api.js";
 import { h, show } from "./dom.js";
 import { notice, problem, prose } from "./parts.js";
 import { refresh } from "./route.js";
@@ -41,11 +41,24 @@ export async function perform(change, done) {
  * The service finds a move or a roll-out by the name of its tenant or class. So a change must fail if that is no longer the shown one.
  * @param {string} noun
  * @param {T.Revision | undefined} shown
- * @param {{id?: T.Revision} | undefined} present
+ * @param {{id?: T.Revision} | undefined} now
  */
-export function checkSame(noun, shown, present) {
-  if (shown?.index !== present?.id?.index || shown?.incarnation !== present?.id?.incarnation)
+export function checkSame(noun, shown, now) {
+  if (shown?.index !== now?.id?.index || shown?.incarnation !== now?.id?.incarnation)
     throw new Problem(409, `another ${noun} has replaced this one`, ["close this dialog, and read the page again"]);
+}
+
+/**
+ * Makes a change fail if the dialog has described another tenant with this name, or another class. Returns the present revision.
+ * @param {T.Tenant} tenant
+ */
+export async function sameTenant({ name, uid, spec }) {
+  const now = present((await placement.ExplainTenant({ name })).tenant);
+  if (now.uid !== uid)
+    throw new Problem(409, `the name ${name} now belongs to another tenant, of ${now.spec?.owner}`, ["close this dialog"]);
+  if (now.spec?.class !== spec?.class || now.spec?.version !== spec?.version)
+    throw new Problem(409, `the class of ${name} has changed`, ["close this dialog, and open it again"]);
+  return now.revision;
 }
 
 /**

@@ -1,8 +1,8 @@
 // The buttons and dialogs that stop, wake and delete a tenant, and the warnings for a tenant that is declared in Git.
 
 /** @import * as T from "../types.js" */
-import { fleet, Problem, placement, present } from "../api.js";
-import { ask, perform, typedName } from "../dialog.js";
+import { fleet, hasStatus, placement } from "../api.js";
+import { ask, perform, sameTenant, typedName } from "../dialog.js";
 import { h } from "../dom.js";
 import { duration } from "../format.js";
 import { notice, tenantAction } from "../parts.js";
@@ -73,24 +73,25 @@ function sleepAction(tenant) {
 }
 
 /**
- * Makes a change fail if the dialog has described another tenant with this name, or another class.
+ * Changes the tenant at its shown revision. Reports of agents also change the revision, so after a conflict the change is repeated once,
+ * unless the tenant was replaced.
  * @param {T.Tenant} tenant
+ * @param {(target: {name: string, expectedRevision?: T.Revision}) => Promise<unknown>} change
  */
-export async function sameTenant({ name, uid, spec }) {
-  const now = present((await placement.ExplainTenant({ name })).tenant);
-  if (now.uid !== uid)
-    throw new Problem(409, `the name ${name} now belongs to another tenant, of ${now.spec?.owner}`, ["close this dialog"]);
-  if (now.spec?.class !== spec?.class || now.spec?.version !== spec?.version)
-    throw new Problem(409, `the class of ${name} has changed`, ["close this dialog, and open it again"]);
-  return { name, expectedRevision: now.revision };
+function changeShown(tenant, change) {
+  const { name, revision } = tenant;
+  return change({ name, expectedRevision: revision }).catch(async (/** @type {unknown} */ error) => {
+    if (!hasStatus(error, 409)) throw error;
+    return change({ name, expectedRevision: await sameTenant(tenant) });
+  });
 }
 
 /**
  * @param {T.Tenant} tenant
  * @param {T.Desired} desired
  */
-const setDesired = async (tenant, desired) =>
-  placement.UpdateTenant({ ...(await sameTenant(tenant)), spec: { desired }, updateMask: "desired" });
+const setDesired = (tenant, desired) =>
+  changeShown(tenant, (target) => placement.UpdateTenant({ ...target, spec: { desired }, updateMask: "desired" }));
 
 /** @param {T.Tenant} tenant */
 function hibernate(tenant) {
@@ -116,7 +117,7 @@ function remove(tenant) {
     verb: "Delete",
     isDangerous: true,
     fields: () => typedName(name),
-    run: async () => placement.ReleaseTenant(await sameTenant(tenant)).then(() => `${name} is deleted.`),
+    run: () => changeShown(tenant, placement.ReleaseTenant).then(() => `${name} is deleted.`),
   });
 }
 
@@ -125,7 +126,10 @@ async function fateOfVolumes({ spec }) {
   const { classes } = await fleet.ListClasses({});
   const own = classes.find(({ name, version }) => name === spec?.class && version === spec.version);
   // A client gets only the names and versions of classes.
-  if (!own?.requests) return notice("warn", "Unless its class has a retention time, its volumes are deleted at once and for good.");
+  if (!own?.requests) {
+    const unknown = `Your role cannot read whether the class ${spec?.class}@${spec?.version} keeps volumes, or for how long.`;
+    return notice("bad", `Its volumes may be deleted at once and for good. ${unknown} If you may need the data, ask an operator first.`);
+  }
   if (!Number.parseFloat(own.retain ?? "0"))
     return notice("bad", "Its class has no retention time: its volumes are deleted at once and for good.");
   return h("p", `Its volumes are kept for ${duration(own.retain)}, and are deleted then. Until then, you can undelete it.`);

@@ -4,14 +4,14 @@
 
 /** @import * as T from "../types.js" */
 import { migrations, present, seesFleet } from "../api.js";
-import { ask, typedName } from "../dialog.js";
+import { ask, sameTenant, typedName } from "../dialog.js";
 import { h } from "../dom.js";
 import { action, tenantAction } from "../parts.js";
 import { address } from "../route.js";
 import { isDeleted, undeleteAction, wakeAction } from "./changes.js";
 import { mayReadLogs, showLogs } from "./logs.js";
 import { moveTenant } from "./migrations.js";
-import { abortRestoreAction, backUpAction, openRestore, restoreAction } from "./restore.js";
+import { abortedRestore, abortRestoreAction, backUpAction, openRestore, restoreAction } from "./restore.js";
 import { isAsleep, isHibernated } from "./tenants.js";
 
 /** @type {T.MigrationStage[]} */
@@ -64,10 +64,15 @@ export function remedyOf(tenant, events) {
   const restore = openRestore(tenant);
   if (restore) return restore.error ? { button: abortRestoreAction(tenant, "primary"), replaces: "abort" } : {};
   const remedy = trouble && remedyOfTrouble(tenant, trouble, events);
+  // A restore that fails also counts as a failed backup, whose remedy would hide the abort.
+  if (abortedRestore(tenant, events) && (!remedy || trouble.kind === "KIND_WARNING")) {
+    const advice = "If you still need the data of a backup, remove the cause of the abort and restore again, or choose another backup.";
+    return { advice, button: restoreAction(tenant, "primary"), replaces: "restore" };
+  }
   if (remedy) return remedy;
   if (isHibernated(tenant)) return { button: wakeAction(tenant, "primary"), replaces: "wake" };
   if (!misplaced || move) return {};
-  const button = action("Move…", () => moveTenant(tenant.name, binding?.cluster), "primary");
+  const button = action("Move…", () => moveTenant(tenant), "primary");
   return { advice: "Its cluster no longer meets its constraints. An operator can move it.", button, replaces: "move" };
 }
 
@@ -122,7 +127,7 @@ function remedyOfLostVolume(tenant, events) {
   const ages = `Cluster ${cluster} has an old copy.${saved ? ` The newest backup ${order} than that copy.` : ""} `;
   if (cluster && !isBackupNewer) {
     const advice = `${ages}An operator can start the tenant with that copy. A purge would delete the copy.`;
-    return { advice, button: action("Start the old copy…", () => revert(tenant.name, cluster, ages), "primary") };
+    return { advice, button: action("Start the old copy…", () => revert(tenant, cluster, ages), "primary") };
   }
   if (backup?.newest) {
     const advice = `${cluster ? ages : ""}Save newer data from running pods or the PersistentVolume, then restore a backup.`;
@@ -135,11 +140,12 @@ function remedyOfLostVolume(tenant, events) {
 }
 
 /**
- * @param {string} name
+ * @param {T.Tenant} tenant
  * @param {string} cluster
  * @param {string} ages
  */
-function revert(name, cluster, ages) {
+function revert(tenant, cluster, ages) {
+  const { name } = tenant;
   ask({
     title: `Start ${name} with its old copy?`,
     text: `${ages}The tenant starts in ${cluster} with the volumes that it left there. In all volumes, it loses what it wrote since it left.`,
@@ -147,6 +153,7 @@ function revert(name, cluster, ages) {
     isDangerous: true,
     fields: () => typedName(name),
     async run() {
+      await sameTenant(tenant);
       const { warnings } = await migrations.ControlMigration({ name, action: "ACTION_REVERT", iKnow: true });
       return [`${name} starts in ${cluster}.`, ...warnings.map((warning) => `Warning: ${warning}.`)].join(" ");
     },

@@ -1,8 +1,8 @@
 // Tenants that move: the list, the card on a tenant's page, and the dialogs that begin and control a migration.
 
 /** @import * as T from "../types.js" */
-import { allClusters, migrations, Problem, placement, present } from "../api.js";
-import { ask, checkbox, checkSame, perform, select } from "../dialog.js";
+import { allClusters, migrations, Problem, present } from "../api.js";
+import { ask, checkbox, checkSame, perform, sameTenant, select } from "../dialog.js";
 import { h } from "../dom.js";
 import { bytes, capitalised, count, duration, label, money, NONE, number, sum } from "../format.js";
 import { action, badge, card, empty, facts, fromTo, heading, link, notice, progress, time } from "../parts.js";
@@ -251,10 +251,10 @@ function controls({ id, tenant: name, source, target, stage, paused, volumes, ol
 
 /**
  * Asks where and how a tenant should move, and shows the dry run.
- * @param {string} name
- * @param {string | undefined} source
+ * @param {T.Tenant} tenant
  */
-export async function moveTenant(name, source) {
+export async function moveTenant(tenant) {
+  const [{ name }, source] = [tenant, tenant.status?.binding?.cluster];
   // Without the list, the service can still choose the target.
   const clusters = await allClusters().catch(() => []);
   /** @type {[string, string][]} */
@@ -262,8 +262,6 @@ export async function moveTenant(name, source) {
   const request = (/** @type {T.Values} */ { to, hold, soak, way }) => {
     return { name, to, options: { hold: !!hold, soak: soak || undefined, volumes: /** @type {T.VolumeWay} */ (way) } };
   };
-  const uid = () => placement.ExplainTenant({ name }).then(({ tenant }) => tenant?.uid);
-  const first = await uid().catch(() => undefined);
   /** The target that the dialog has named last. */
   let shown = /** @type {string | undefined} */ (undefined);
   ask({
@@ -294,7 +292,7 @@ export async function moveTenant(name, source) {
       ];
     },
     async run(values) {
-      if (first && first !== (await uid())) throw new Problem(409, `the name ${name} now belongs to another tenant`, ["close this dialog"]);
+      await sameTenant(tenant);
       const earlier = values.to || shown;
       shown = (await migrations.MoveTenant({ ...request(values), dryRun: true })).migration?.target;
       if (earlier && shown !== earlier) throw new Problem(409, `the best target is now ${shown}`, ["press Move again to accept it"]);

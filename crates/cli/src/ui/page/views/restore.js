@@ -2,17 +2,19 @@
 
 /** @import * as T from "../types.js" */
 import { backups, present } from "../api.js";
-import { ask, perform, select, typedName } from "../dialog.js";
+import { ask, perform, sameTenant, select, typedName } from "../dialog.js";
 import { h } from "../dom.js";
-import { bytes, label, relative } from "../format.js";
+import { bytes, HOUR_MS, label, relative, secondsUntil } from "../format.js";
 import { inBackground } from "../pace.js";
 import { action, card, empty, facts, notice, tenantAction, time, whenRead } from "../parts.js";
 import { addressWith } from "../route.js";
 import { pagedTable } from "../table.js";
-import { gitWarning, isDeleted, sameTenant } from "./changes.js";
+import { gitWarning, isDeleted } from "./changes.js";
 
 /** How long the list of backups is shown before it is read again. The agent reads it from the store. */
 const LIST_LIFE_MS = 300_000;
+/** How long an aborted restore leads the tenant's page. The service reports the abort until the next restore, which may never come. */
+const ABORT_LEADS_MS = 7 * 24 * HOUR_MS;
 
 /**
  * The stages of a restore that has not ended.
@@ -31,6 +33,20 @@ export function openRestore({ status }) {
 }
 
 /**
+ * Why and when the tenant's last restore was aborted; absent if it was not aborted recently.
+ * @param {T.Tenant} tenant
+ * @param {T.TenantEvent[]} events
+ */
+export function abortedRestore(tenant, events) {
+  const restore = tenant.status?.backup?.restore;
+  if (restore?.stage !== "RESTORE_STAGE_ABORTED" || isDeleted(tenant)) return undefined;
+  const since = events.findLast(({ kind }) => kind === "restore-aborted")?.time;
+  // The service keeps only the latest events. If the abort is not among them, it is older than all of them.
+  const latest = since ?? events[0]?.time;
+  return latest && -secondsUntil(latest) * 1000 > ABORT_LEADS_MS ? undefined : { why: restore.error, since };
+}
+
+/**
  * @param {T.Tenant} tenant
  * @param {boolean} listsAll Whether the user has asked for all backups.
  * @param {string} [remedy] The button that the page's heading has already.
@@ -41,9 +57,9 @@ export function backupCard(tenant, listsAll, remedy) {
   const { newest, verified, restore } = status;
   const toggle = h("a", { href: addressWith({ backups: listsAll ? "" : "all" }) }, listsAll ? "Hide the list" : "List all backups");
   const summary = facts([
-    ["Newest", newest ? [time(newest.time), `, ${bytes(newest.sizeBytes)}, ${consistency(newest)}`] : "none yet"],
+    ["Newest", newest ? [time(newest.time, "wall"), `, ${bytes(newest.sizeBytes)}, ${consistency(newest)}`] : "none yet"],
     ["Last attempt", status.error && `failed: ${status.error}`],
-    ["Trial restore", verified && [time(verified.time), verified.error ? `, failed: ${verified.error}` : ", intact"]],
+    ["Trial restore", verified && [time(verified.time, "wall"), verified.error ? `, failed: ${verified.error}` : ", intact"]],
     ["Restore", restore && [OPEN_STAGES[restore.stage] ?? label(restore.stage, "RESTORE_STAGE_"), restore.error && `: ${restore.error}`]],
     ["Erasure", status.erasure && "An operator has ordered to erase the backups"],
     ["Store", status.store],
@@ -68,7 +84,7 @@ function backupTable({ name, uid, status }) {
   return whenRead(result, (answer) =>
     pagedTable(
       [
-        { title: "Made", cell: (backup) => [time(backup.time), h("p.quiet", label(backup.cause, "BACKUP_CAUSE_"))] },
+        { title: "Made", cell: (backup) => [time(backup.time, "wall"), h("p.quiet", label(backup.cause, "BACKUP_CAUSE_"))] },
         { title: "Content", look: "text", cell: (backup) => [`${backup.class}@${backup.version}`, h("p.quiet", consistency(backup))] },
         { title: "Size", look: "number", cell: ({ sizeBytes }) => bytes(sizeBytes) },
       ],
@@ -134,7 +150,7 @@ async function restore(tenant) {
       const backup = present(answer.backup);
       return [
         facts([
-          ["Made", `${moment(backup)} (${relative(backup.time ?? "")})`],
+          ["Made", `${moment(backup)} (${relative(backup.time ?? "", "wall")})`],
           ["Content", `${bytes(backup.sizeBytes)}, ${consistency(backup)}`],
           ["Class", `${backup.class}@${backup.version}`],
         ]),

@@ -6,7 +6,7 @@ import { h } from "../dom.js";
 import { LIMITS } from "../fill.js";
 import { amount, bytes, capitalised, label, number } from "../format.js";
 import { inBackground, untilChanged } from "../pace.js";
-import { action, card, facts, heading, link, problem, prose, time } from "../parts.js";
+import { action, badge, card, facts, heading, link, problem, prose, time } from "../parts.js";
 import { address, addressWith } from "../route.js";
 import { table } from "../table.js";
 import { gitNamespace, isDeleted, stopActions, wakeAction } from "./changes.js";
@@ -14,8 +14,8 @@ import { availability, remedyOf } from "./condition.js";
 import { logCard } from "./logs.js";
 import { migrationCard, moveTenant } from "./migrations.js";
 import { placementCard } from "./placement.js";
-import { backupCard } from "./restore.js";
-import { clusterOf, isHibernated, tenantBadges } from "./tenants.js";
+import { abortedRestore, backupCard } from "./restore.js";
+import { clusterOf, isHibernated, tenantBadges, troubleTime } from "./tenants.js";
 
 /** How long a tenant's addresses are shown before its agent is asked again. */
 const ADDRESSES_LIFE_MS = 30_000;
@@ -33,12 +33,15 @@ export async function tenantView({ name, query }) {
   const [spec, status] = [present(tenant.spec), present(tenant.status)];
   const isMoving = !!migration && migration.stage !== "MIGRATION_STAGE_SOAK";
   const history = "events" in listed ? historyCard(listed.events, query.has("events")) : problem(listed.error);
-  const remedy = remedyOf(tenant, "events" in listed ? listed.events : []);
+  const events = "events" in listed ? listed.events : [];
+  const [remedy, aborted] = [remedyOf(tenant, events), abortedRestore(tenant, events)];
+  /** @type {T.Content} */
+  const badges = [tenantBadges(tenant), !!aborted && badge("Restore aborted", "bad")];
   const text = [`${spec.class}@${spec.version} of `, h("a", { href: address("tenants", "", { owner: spec.owner }) }, spec.owner)];
   const waits = status.phase === "PHASE_PENDING";
   return [
-    heading(name, { badges: tenantBadges(tenant), text, actions: [actions(tenant, isMoving, remedy.replaces), remedy.button] }),
-    statusCard(tenant, remedy.advice),
+    heading(name, { badges, text, actions: [actions(tenant, isMoving, remedy.replaces), remedy.button] }),
+    statusCard(tenant, remedy.advice, aborted),
     // The cards below keep their positions, and with them the focus, when these cards come and go.
     h("div.notices", migration && migrationCard(migration), waits && placementCard(explained)),
     h("div.notices", !!status.binding && !isDeleted(tenant) && logCard(tenant, query)),
@@ -60,15 +63,16 @@ async function migrationOf(name) {
 /**
  * @param {T.Tenant} tenant
  * @param {string | undefined} advice
+ * @param {ReturnType<typeof abortedRestore>} aborted
  */
-function statusCard(tenant, advice) {
+function statusCard(tenant, advice, aborted) {
   const [tone, verdict, cause] = availability(tenant);
   const [trouble, namespace] = [tenant.status?.trouble, gitNamespace(tenant)];
   const wrong = trouble && [
     h("strong", label(trouble.kind, "KIND_")),
     ": ",
     prose(trouble.why),
-    h("p.quiet", "Began ", time(trouble.since)),
+    h("p.quiet", "Began ", troubleTime(tenant)),
   ];
   return h(
     "section.card",
@@ -76,6 +80,15 @@ function statusCard(tenant, advice) {
     h("header.verdict", h(`h2.${tone}`, h("span.swatch"), verdict), h("p.quiet", cause)),
     facts([
       ["Trouble", wrong],
+      [
+        "Restore",
+        aborted && [
+          h("strong", "Aborted"),
+          ": ",
+          prose(aborted.why),
+          h("p.quiet", "No data was restored. ", !!aborted.since && ["Ended ", time(aborted.since)]),
+        ],
+      ],
       ["What to do", advice && prose(advice)],
       ["Links", !isDeleted(tenant) && addresses(tenant)],
       ["Declared in Git", namespace && ["by an object in the namespace ", h("code", namespace), ". Make lasting changes there."]],
@@ -157,12 +170,12 @@ function historyCard(events, showsAll) {
  * @param {string | undefined} replaced
  */
 function actions(tenant, isMoving, replaced) {
-  const { name, status } = tenant;
+  const { status } = tenant;
   if (isDeleted(tenant)) return false;
   const canMove = !!status?.binding && !isMoving && status.trouble?.kind !== "KIND_VOLUME_LOST";
   return [
     stopActions(tenant),
     isHibernated(tenant) && replaced !== "wake" && wakeAction(tenant, ""),
-    canMove && replaced !== "move" && action("Move…", () => moveTenant(name, status.binding?.cluster)),
+    canMove && replaced !== "move" && action("Move…", () => moveTenant(tenant)),
   ];
 }
