@@ -94,9 +94,14 @@ export class Fleet {
     return new Fleet(await mkdtemp(join(tmpdir(), "roadstead-ui-")));
   }
 
-  /** Starts a service without clusters. */
-  async start() {
-    await this.serve("dev", "--data", this.folder, "--replicas", "1", "--clusters", "0").printed(/Ctrl-C stops/g);
+  /**
+   * Starts a service, which has no clusters at first.
+   * @param {string[]} flags Of `roadstead dev`.
+   */
+  async start(...flags) {
+    const dev = this.serve("dev", "--data", this.folder, "--replicas", "1", "--clusters", "0", ...flags);
+    await dev.printed(/Ctrl-C stops/g);
+    return dev;
   }
 
   /** Adds classes, clusters and tenants. The clusters open one after the other, so that each gets its own number of tenants. */

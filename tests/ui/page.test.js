@@ -5,7 +5,8 @@
 /** @import { Browser, Page } from "playwright-core" */
 import assert from "node:assert/strict";
 import { after, afterEach, before } from "node:test";
-import { confirm, enter, launch, open, picture, press, untilRows, untilState, visit } from "./browser.js";
+import { confirm, editAnswers, enter, launch, open, picture, press, refuse, untilRows, untilState, visit } from "./browser.js";
+import { testFailover } from "./failover.js";
 import { application, documentOf, Fleet, MARKUP, until } from "./fleet.js";
 import { testGuards } from "./guards.js";
 import { test } from "./ordered.js";
@@ -204,9 +205,43 @@ test("a move shows its dry run, holds until it is switched, and its tenant count
   await assertCounts({ "ams-1": 8, "fra-2": 15 }, "fra-2");
   await enter(page, "/migrations");
   await press(page, "Finish…");
+  const endEdits = await editAnswers(page, "GetMigration", ({ migration }) => (migration.id.index += 1));
+  await refuse(page, "Finish", "move has replaced this one");
+  endEdits();
+  assert.match(await fleet.run("get", "migrations"), /acme-store-4.*Soak/);
+  await press(page, "Finish…");
   await confirm(page, "Finish");
   await untilText("No tenant is moving");
   assert.equal((await fleet.get("tenant", "acme-store-4")).status.cluster, "ams-1");
+});
+
+test("Move and Delete spare a tenant that has got the name while the dialog was open", async () => {
+  const place = (/** @type {string} */ owner) => fleet.apply([documentOf("Tenant", "twin", { owner, class: "store@1.0.0" })], "--wait");
+  const replace = (/** @type {string} */ owner) => fleet.run("delete", "tenant/twin", "--purge", "--wait").then(() => place(owner));
+  await place("first");
+  await visit(page, "/tenants/twin");
+  await press(page, "Move…");
+  await page.getByRole("dialog").getByText("Goes to").waitFor();
+  await replace("second");
+  await refuse(page, "Move", "now belongs to another tenant, of second");
+  assert.doesNotMatch(await fleet.run("get", "migrations", "-o", "name"), /twin/);
+
+  await visit(page, "/tenants/twin");
+  await press(page, "Delete…");
+  await replace("third");
+  await page.getByLabel("Type twin to confirm").fill("twin");
+  await refuse(page, "Delete", "now belongs to another tenant, of third");
+  assert.equal((await fleet.get("tenant", "twin")).status.phase, "Running");
+});
+
+test("a change of a tenant while the dialog is open does not prevent its deletion", async () => {
+  await visit(page, "/tenants/twin");
+  await press(page, "Delete…");
+  await fleet.apply([documentOf("Tenant", "twin", { owner: "third", class: "store@1.0.0", values: { banner: "changed" } })]);
+  await page.getByLabel("Type twin to confirm").fill("twin");
+  await confirm(page, "Delete");
+  await untilState(page, "Retained");
+  await fleet.run("delete", "tenant/twin", "--purge", "--wait");
 });
 
 test("a move is aborted before its switch, and moved back after it", async () => {
@@ -462,4 +497,5 @@ test("made-up sleepers and their savings are shown", async () => {
 });
 
 testSupport({ fleet, errors, browser: () => browser, page: () => page });
+testFailover({ errors, browser: () => browser });
 testGuards({ fleet, errors, browser: () => browser });

@@ -1,14 +1,14 @@
 // One plan: the clusters before and after, every move with its reason, and the buttons that apply and stop it.
 
 /** @import * as T from "../types.js" */
-import { placement, plans, present } from "../api.js";
+import { allPages, placement, plans, present } from "../api.js";
 import { ask, checkbox, perform, typedName } from "../dialog.js";
 import { h } from "../dom.js";
 import { bytes, capitalised, count, duration, label, money, number } from "../format.js";
 import { action, badge, card, empty, facts, fromTo, heading, link, meter, notice, progress, tiles, time, verdictNotice } from "../parts.js";
 import { quoted } from "../search.js";
 import { pagedTable, searchFilter } from "../table.js";
-import { isActive, planBadge, planShares, purpose } from "./plans.js";
+import { isActive, isEndedFailover, isFailover, planBadge, planShares, purpose, withVerdict } from "./plans.js";
 
 /** @type {Partial<Record<T.PlanMoveState, T.Tone>>} */
 const TONES = {
@@ -20,7 +20,7 @@ const TONES = {
 
 /** @type {T.View} */
 export async function planView({ name, query }) {
-  const plan = present((await plans.GetPlan({ name })).plan);
+  const plan = await withVerdict(present((await plans.GetPlan({ name })).plan));
   const [status, totals] = [present(plan.status), present(plan.totals)];
   const text = [
     `${purpose(plan)}. Made by ${plan.author} `,
@@ -29,17 +29,21 @@ export async function planView({ name, query }) {
     ".",
   ];
   const hasBegun = status.state !== "PLAN_STATE_PROPOSED" && totals.moves > 0;
+  // The service writes a failover's notes and its list of tenants with data when it makes the plan, and does not update them.
+  const isPast = isFailover(plan) && !!status.startTime;
+  const notes = plan.notes.map((note) => notice("quiet", note));
   return [
     heading(name, { badges: planBadge(plan), text, actions: actions(plan) }),
     h(
       "div.notices",
       verdictNotice(plan.verdict),
       !!status.detail && plan.verdict?.reason !== "REASON_ABORTED" && notice("warn", status.detail),
-      plan.notes.map((note) => notice("quiet", note)),
+      isEndedFailover(plan) && outcome(plan),
+      !isPast && notes,
       hasBegun && card("Progress", h("div.body", progress(planShares(plan), true))),
     ),
     isFailover(plan)
-      ? plan.staying.length > 0 && card("Tenants with data only in the lost cluster", stayingTable(plan.staying))
+      ? plan.staying.length > 0 && card(`Tenants ${isPast ? "that had" : "with"} data only in the lost cluster`, stayingTable(plan.staying))
       : totalTiles(plan),
     plan.clusters.length > 0 && card("Before and after", clusterTable(plan.clusters)),
     card(
@@ -48,6 +52,33 @@ export async function planView({ name, query }) {
       plan.moves.length > 0 && searchFilter("q", "Tenant, owner or cluster"),
     ),
     !isFailover(plan) && plan.staying.length > 0 && card("Tenants that stay", stayingTable(plan.staying)),
+    isPast && notes.length > 0 && card("Notes from before the failover", notes),
+  ];
+}
+
+/**
+ * What a failover that has ended waits for, and the tenants that it has not started.
+ * @param {T.Plan} plan
+ */
+function outcome({ verdict, moves, staying }) {
+  if (!verdict) return false;
+  const whys = new Map([
+    ...staying.map(({ tenant, why }) => /** @type {const} */ ([tenant, why])),
+    ...moves.filter(({ detail }) => detail).map(({ tenant, detail }) => /** @type {const} */ ([tenant, detail])),
+  ]);
+  const list = pagedTable(
+    [
+      { title: "Tenant", cell: (tenant) => link("tenants", tenant) },
+      { title: "Why", look: "text", cell: (tenant) => capitalised(whys.get(tenant) ?? "see the tenant's page") },
+    ],
+    verdict.tenants,
+    (tenant) => tenant,
+    "down",
+  );
+  return [
+    verdict.result === "RESULT_WAITING" && notice("busy", verdict.message),
+    verdict.warnings.map((warning) => notice("warn", warning)),
+    verdict.result === "RESULT_FAILED" && verdict.tenants.length > 0 && card("Tenants that were not started", list),
   ];
 }
 
@@ -65,9 +96,6 @@ function totalTiles(plan) {
     ["Price", money(totals.priceMicros), "of the copies"],
   ]);
 }
-
-/** @param {T.Plan} plan */
-const isFailover = ({ spec }) => spec?.kind === "PLAN_KIND_FAILOVER";
 
 /** @param {T.PlanCluster[]} clusters */
 function clusterTable(clusters) {
@@ -211,11 +239,6 @@ async function failOver({ name, spec, staying }) {
  * @param {string} cluster
  */
 async function withBackups(cluster) {
-  let [found, pageToken] = [0, ""];
-  do {
-    const page = await placement.ListTenants({ filter: `cluster = ${quoted(cluster)}`, pageToken });
-    found += page.tenants.filter(({ status }) => status?.backup?.newest).length;
-    pageToken = page.nextPageToken;
-  } while (pageToken);
-  return found;
+  const pages = await allPages((paging) => placement.ListTenants({ ...paging, filter: `cluster = ${quoted(cluster)}` }));
+  return pages.flatMap(({ tenants }) => tenants).filter(({ status }) => status?.backup?.newest).length;
 }

@@ -24,9 +24,15 @@ const KINDS = [
 /** @type {Partial<Record<T.PlanState, T.Tone>>} */
 const TONES = { PLAN_STATE_RUNNING: "busy", PLAN_STATE_QUEUED: "busy", PLAN_STATE_PAUSED: "warn", PLAN_STATE_DONE: "good" };
 
+/**
+ * The badges that replace "Done" while the tenants of a failover are not known to run.
+ * @type {Partial<Record<T.Verdict_Result, [string, T.Tone]>>}
+ */
+const UNREACHED = { RESULT_WAITING: ["Starting", "busy"], RESULT_UNKNOWN: ["Unknown", "warn"], RESULT_FAILED: ["Incomplete", "bad"] };
+
 /** @type {T.View} */
 export async function plansView() {
-  const all = (await plans.ListPlans({})).plans;
+  const all = await Promise.all((await plans.ListPlans({})).plans.map(withVerdict));
   const list = pagedTable(
     [
       { title: "Plan", cell: (plan) => [link("plans", plan.name), h("p.quiet", purpose(plan))] },
@@ -63,7 +69,24 @@ export function purpose({ spec }) {
 export const isActive = ({ status }) => ["PLAN_STATE_QUEUED", "PLAN_STATE_RUNNING", "PLAN_STATE_PAUSED"].includes(status?.state ?? "");
 
 /** @param {T.Plan} plan */
-export const planBadge = ({ status }) => status && badge(label(status.state, "PLAN_STATE_"), TONES[status.state] ?? "quiet");
+export const isFailover = ({ spec }) => spec?.kind === "PLAN_KIND_FAILOVER";
+
+/** @param {T.Plan} plan */
+export const isEndedFailover = (plan) => isFailover(plan) && plan.status?.state === "PLAN_STATE_DONE";
+
+/**
+ * Adds the service's verdict to a failover that has ended. Without `requireEmpty`, the verdict accepts tenants that stay down as planned.
+ * @param {T.Plan} plan
+ */
+export const withVerdict = async (plan) =>
+  isEndedFailover(plan) ? present((await plans.GetPlan({ name: plan.name, requireEmpty: true })).plan) : plan;
+
+/** @param {T.Plan} plan */
+export function planBadge(plan) {
+  const { state } = present(plan.status);
+  const open = isEndedFailover(plan) && plan.verdict && UNREACHED[plan.verdict.result];
+  return open ? badge(...open) : badge(label(state, "PLAN_STATE_"), TONES[state] ?? "quiet");
+}
 
 /**
  * @param {T.Plan} plan
