@@ -3,7 +3,7 @@
 
 use super::{Contacts, WorkingCopy};
 use crate::model::migration::Step;
-use crate::model::{Command, Envelope, Timestamp, leader_principal};
+use crate::model::{Command, Envelope, Millis, Timestamp, leader_principal};
 use crate::rules::migration::{next_old_copy_step, next_step};
 use crate::state::State;
 
@@ -32,7 +32,10 @@ impl WorkingCopy {
         let silent_after = state.policy().spec.silent_after;
         let mut commands = Vec::new();
         for cluster in state.clusters().filter(|cluster| !cluster.silent && cluster.has_agent) {
-            if now.since(contacts.last(cluster.id)) > silent_after && self.falling_silent.insert(cluster.id) {
+            // A restore resets all contacts. Without this exception, a lost cluster would take tenants as soon as its report is waived.
+            let is_unreported = cluster.fenced && !contacts.last_contact.contains_key(&cluster.id);
+            let patience = if is_unreported { Millis(0) } else { silent_after };
+            if now.since(contacts.last(cluster.id)) > patience && self.falling_silent.insert(cluster.id) {
                 commands.push(Command::MarkSilent { cluster: cluster.id });
             }
         }

@@ -1,8 +1,9 @@
 //! Tests of restores. After a restore, no tenant is placed, changed or removed until every cluster has reported.
 
 use crate::common::*;
+use roadstead_core::decide::Contacts;
 use roadstead_core::model::{
-    Ask, ClusterSpec, ClusterState, Command, Done, Epoch, FeatureLevel, Incarnation, ObservedPhase, ObservedTenant, Outcome, Phase,
+    Ask, ClusterSpec, ClusterState, Command, Done, Epoch, FeatureLevel, Incarnation, Millis, ObservedPhase, ObservedTenant, Outcome, Phase,
     Rejection, Report, Role,
 };
 use roadstead_core::rules::intent::for_cluster;
@@ -26,6 +27,25 @@ fn after_a_restore_no_tenant_is_placed_or_deleted_until_every_cluster_has_report
     fleet.place("b");
     assert!(fleet.tenant("b").phase.binding().expect("bound").epoch > epoch);
     assert!(fleet.tenant("b").id > fleet.tenant("a").id);
+    fleet.check();
+}
+
+#[test]
+fn a_waived_cluster_takes_no_tenant_until_its_agent_reports() {
+    let mut fleet = Fleet::at_newest_level();
+    let complete = |cluster| Ask::Report(Box::new(Report { complete: Some(Incarnation(1)), ..report(cluster, None, Vec::new()) }));
+    fleet.command(Command::Incarnate { incarnation: Incarnation(1) });
+    fleet.contacts = Contacts { term_began: fleet.time, ..Contacts::default() };
+    fleet.time = fleet.time.after(Millis(1));
+    fleet.settle();
+    fleet.must(complete("c0"));
+    fleet.must(Ask::CordonCluster { name: name("c0"), cordoned: true });
+    fleet.must(Ask::WaiveFence { cluster: Some(name("c1")) });
+    assert!(matches!(fleet.place("a"), Done::Pending { .. }));
+    fleet.must(complete("c1"));
+    fleet.settle();
+    assert!(fleet.tenant("a").phase.binding().is_some());
+    assert!(fleet.state.clusters().all(|cluster| !cluster.silent));
     fleet.check();
 }
 
