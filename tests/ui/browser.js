@@ -107,7 +107,7 @@ export async function confirm(page, name) {
 }
 
 /**
- * Presses the dialog's button, waits for a refusal with this text, and closes the dialog.
+ * Presses the dialog's button, and waits for a refusal with this text. The dialog stays open.
  * @param {Page} page
  * @param {string} name
  * @param {string} text
@@ -116,7 +116,6 @@ export async function refuse(page, name, text) {
   const dialog = page.getByRole("dialog");
   await dialog.getByRole("button", { name, exact: true }).click();
   await dialog.getByRole("alert").getByText(text).waitFor();
-  await confirm(page, "Cancel");
 }
 
 /**

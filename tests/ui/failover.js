@@ -4,6 +4,7 @@
 import assert from "node:assert/strict";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import { after, before } from "node:test";
 import { confirm, enter, open, press, untilState } from "./browser.js";
 import { application, documentOf, Fleet, until } from "./fleet.js";
 import { test } from "./ordered.js";
@@ -33,10 +34,19 @@ async function loseCluster(fleet) {
 
 /** @param {{errors: string[], browser: () => Browser}} world */
 export function testFailover({ errors, browser }) {
+  /** @type {Fleet} */
+  let fleet;
+  let isLost = Promise.resolve();
+  // The set-up mostly waits, so it runs during the earlier tests. The test reports its failure.
+  before(async () => {
+    fleet = await Fleet.create();
+    isLost = loseCluster(fleet);
+    isLost.catch(() => {});
+  });
+  after(() => Promise.allSettled([isLost]).then(() => fleet.stop()));
+
   test("a failover that starts no tenant is not shown as done, and its notes are shown as old", async () => {
-    const fleet = await Fleet.create();
-    await using _ = { [Symbol.asyncDispose]: () => fleet.stop() };
-    await loseCluster(fleet);
+    await isLost;
     await using page = await open(browser(), await fleet.serve("ui").link(), errors);
     const card = (/** @type {string} */ name) => page.getByRole("region", { name, exact: true });
     await page.locator("main h1").waitFor();

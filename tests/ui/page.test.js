@@ -148,7 +148,7 @@ test("a cluster is cordoned with the keyboard, and a drain needs a confirmation"
   await untilState(page, "Active");
 });
 
-test("a tenant is hibernated, woken, deleted and undeleted", async () => {
+test("a tenant is hibernated, woken, deleted unless it was replaced, and undeleted", async () => {
   await visit(page, "/tenants/dunlin-store-5");
   await press(page, "Hibernate…");
   await confirm(page, "Cancel");
@@ -161,6 +161,11 @@ test("a tenant is hibernated, woken, deleted and undeleted", async () => {
   await page.getByLabel("Type dunlin-store-5 to confirm").fill("dunlin-store-6");
   assert.equal(await page.locator("dialog form:invalid").count(), 1, "another name does not confirm");
   await page.getByLabel("Type dunlin-store-5 to confirm").fill("dunlin-store-5");
+  // After this change, the service refuses the revision that the dialog sends. The page goes on only if the tenant is still the same.
+  await fleet.apply([documentOf("Tenant", "dunlin-store-5", { owner: "dunlin", class: "store@1.0.0", values: { banner: "changed" } })]);
+  const endEdits = await editAnswers(page, "ExplainTenant", ({ tenant }) => (tenant.uid = "another"));
+  await refuse(page, "Delete", "now belongs to another tenant");
+  endEdits();
   await confirm(page, "Delete");
   await untilState(page, "Retained");
   await press(page, "Undelete");
@@ -182,12 +187,16 @@ async function assertCounts(counts, holder) {
   }
 }
 
-test("a move shows its dry run, holds until it is switched, and its tenant counts once", async () => {
+test("a move shows its dry run, holds until it is switched, counts its tenant once, and spares a replacement", async () => {
   await visit(page, "/tenants/acme-store-4");
   await press(page, "Move…");
   await page.getByLabel("Target").selectOption("ams-1");
   await page.getByLabel("Only copy").check();
   await page.getByRole("dialog").getByText("192 GiB").waitFor();
+  const endReplacement = await editAnswers(page, "ExplainTenant", ({ tenant }) => (tenant.uid = "another"));
+  await refuse(page, "Move", "now belongs to another tenant");
+  endReplacement();
+  assert.doesNotMatch(await fleet.run("get", "migrations"), /acme-store-4/);
   await confirm(page, "Move");
   await card("Migration").getByText("Verified", { exact: true }).waitFor();
   await assertCounts({ "ams-1": 7, "fra-2": 16 }, "ams-1");
@@ -209,39 +218,9 @@ test("a move shows its dry run, holds until it is switched, and its tenant count
   await refuse(page, "Finish", "move has replaced this one");
   endEdits();
   assert.match(await fleet.run("get", "migrations"), /acme-store-4.*Soak/);
-  await press(page, "Finish…");
   await confirm(page, "Finish");
   await untilText("No tenant is moving");
   assert.equal((await fleet.get("tenant", "acme-store-4")).status.cluster, "ams-1");
-});
-
-test("Move and Delete spare a tenant that has got the name while the dialog was open", async () => {
-  const place = (/** @type {string} */ owner) => fleet.apply([documentOf("Tenant", "twin", { owner, class: "store@1.0.0" })], "--wait");
-  const replace = (/** @type {string} */ owner) => fleet.run("delete", "tenant/twin", "--purge", "--wait").then(() => place(owner));
-  await place("first");
-  await visit(page, "/tenants/twin");
-  await press(page, "Move…");
-  await page.getByRole("dialog").getByText("Goes to").waitFor();
-  await replace("second");
-  await refuse(page, "Move", "now belongs to another tenant, of second");
-  assert.doesNotMatch(await fleet.run("get", "migrations", "-o", "name"), /twin/);
-
-  await visit(page, "/tenants/twin");
-  await press(page, "Delete…");
-  await replace("third");
-  await page.getByLabel("Type twin to confirm").fill("twin");
-  await refuse(page, "Delete", "now belongs to another tenant, of third");
-  assert.equal((await fleet.get("tenant", "twin")).status.phase, "Running");
-});
-
-test("a change of a tenant while the dialog is open does not prevent its deletion", async () => {
-  await visit(page, "/tenants/twin");
-  await press(page, "Delete…");
-  await fleet.apply([documentOf("Tenant", "twin", { owner: "third", class: "store@1.0.0", values: { banner: "changed" } })]);
-  await page.getByLabel("Type twin to confirm").fill("twin");
-  await confirm(page, "Delete");
-  await untilState(page, "Retained");
-  await fleet.run("delete", "tenant/twin", "--purge", "--wait");
 });
 
 test("a move is aborted before its switch, and moved back after it", async () => {

@@ -186,7 +186,9 @@ export function testSupport({ fleet, errors, browser, page }) {
     await page().getByLabel("Type handbook to confirm").fill("handbook");
     const endEdits = await editAnswers(page(), "ExplainTenant", ({ tenant }) => (tenant.uid = "another"));
     await refuse(page(), "Restore", "now belongs to another tenant");
+    await confirm(page(), "Cancel");
     endEdits();
+    await visit(page(), "/tenants/handbook");
     assert.equal((await fleet.run("events", "handbook")).match(/gets the backup of/g)?.length, 1, "only the earlier restore has begun");
   });
 
