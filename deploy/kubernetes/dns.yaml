@@ -19,7 +19,7 @@ metadata:
 rules:
 - apiGroups: [externaldns.k8s.io]
   resources: [dnsendpoints]
-  verbs: [list, create, patch, delete]
+  verbs: [list, watch, create, patch, delete]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

@@ -50,6 +50,15 @@ async fn follow(world: &mut Bridged) -> Result<()> {
     place("a")?;
     place("b")?;
     until_records(world, &["a.example 192.0.2.1", "a.fleet.example 192.0.2.1", "b.example 192.0.2.1", "b.fleet.example 192.0.2.1"]).await?;
+    // The newer tenant gets the shared hostname, and the older one keeps its stable name.
+    world.report_entry(1, "192.0.2.9").await?;
+    world.roadstead("place twin --owner acme --class shop --cluster c0001 --hostname b.example")?;
+    let (a, b) = (["a.example 192.0.2.1", "a.fleet.example 192.0.2.1"], ["b.example 192.0.2.9", "b.fleet.example 192.0.2.1"]);
+    let shared = [a[0], a[1], b[0], b[1], "twin.fleet.example 192.0.2.9"];
+    until_records(world, &shared).await?;
+    world.kubectl("-n roadstead-dns delete dnsendpoints --all --wait=false")?;
+    until_records(world, &shared).await?;
+    world.roadstead("delete tenant twin")?;
     world.roadstead("delete tenant b")?;
     let backup = world.group.folder().join("service.backup").display().to_string();
     world.roadstead(&format!("admin backup -o {backup}"))?;

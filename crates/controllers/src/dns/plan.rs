@@ -34,7 +34,10 @@ pub struct Records {
 /// An incarnation of the service, and an index of its log.
 type Epoch = (u64, u64);
 
-pub(super) fn epoch_of(route: &v1::Route) -> Epoch {
+/// Routes by hostname and tenant. Two tenants of one owner may list the same hostname.
+pub(super) type Routes = BTreeMap<(String, String), v1::Route>;
+
+fn epoch_of(route: &v1::Route) -> Epoch {
     route.epoch.map(|epoch| (epoch.incarnation.into(), epoch.index)).unwrap_or_default()
 }
 
@@ -99,20 +102,15 @@ pub struct Plan {
 }
 
 impl Zone {
-    /// `routes` must be all routes of this service and incarnation, by their hostnames.
-    pub(super) fn plan(
-        &self,
-        routes: &BTreeMap<String, v1::Route>,
-        existing: &BTreeMap<String, Records>,
-        (service, incarnation): &(String, u64),
-    ) -> Plan {
+    /// `routes` must be all routes of this service and incarnation.
+    pub(super) fn plan(&self, routes: &Routes, existing: &BTreeMap<String, Records>, (service, incarnation): &(String, u64)) -> Plan {
         let history = format!("{service}.{incarnation} {}", self.name);
         let (mut plan, mut wanted, suffix) = (Plan::default(), BTreeMap::new(), format!(".{}", self.name));
-        for (hostname, route) in routes {
+        for ((hostname, _), route) in routes {
             let stable = format!("{}{suffix}", route.tenant);
             if *hostname != stable && (hostname.ends_with(&suffix) || *hostname == self.name) {
                 plan.left.insert((Left::Reserved, hostname.clone()));
-            } else {
+            } else if wanted.get(hostname).is_none_or(|other: &&v1::Route| epoch_of(other) <= epoch_of(route)) {
                 wanted.insert(hostname.clone(), route);
             }
             wanted.insert(stable, route);
@@ -162,7 +160,8 @@ mod tests {
     fn plan(routes: &[(&str, &str, &str)], existing: &BTreeMap<String, Records>, incarnation: u64) -> Plan {
         let route = |&(hostname, tenant, addresses): &(&str, &str, &str)| {
             let addresses = addresses.split_terminator(',').map(str::to_owned).collect();
-            (hostname.to_owned(), v1::Route { tenant: tenant.to_owned(), addresses, ..Default::default() })
+            let epoch = (tenant == "newest").then_some(v1::Revision { incarnation: 1, index: 9 });
+            ((hostname.to_owned(), tenant.to_owned()), v1::Route { tenant: tenant.to_owned(), addresses, epoch, ..Default::default() })
         };
         Zone { name: "fleet.example".to_owned(), ttl_s: 60 }.plan(
             &routes.iter().map(route).collect(),
@@ -188,6 +187,13 @@ mod tests {
             assert_eq!(Vec::from_iter(found).join(","), expected);
             assert_eq!(plan(&[("shop.example", "shop", addresses)], &objects, 1), Plan::default());
         }
+    }
+
+    #[test]
+    fn a_shared_hostname_leads_to_the_newest_tenant_and_each_tenant_keeps_its_stable_name() {
+        let objects = written(&["a", "newest", "z"].map(|tenant| ("shop.example", tenant, "192.0.2.1")));
+        let found = Vec::from_iter(objects.iter().map(|(name, records)| format!("{name} {}", records.tenant)));
+        assert_eq!(found, ["a.fleet.example a", "newest.fleet.example newest", "shop.example newest", "z.fleet.example z"]);
     }
 
     #[test]

@@ -18,7 +18,7 @@ use crate::output::{out, print_note};
 const BATCH_WINDOW: Duration = Duration::from_secs(1);
 /// The pause after a failure.
 const PAUSE: Duration = Duration::from_secs(5);
-/// How often everything is read again, which repairs manual changes and takes up renewed certificates.
+/// How often everything is read again, which takes up renewed certificates.
 const REREAD_EVERY: Duration = Duration::from_secs(600);
 /// A DNS name has at most 253 characters, and a tenant's name 63.
 const MAX_ZONE_CHARS: usize = 253 - 64;
