@@ -110,6 +110,11 @@ async fn an_exported_tenant_is_taken_over_unchanged(world: &Bridged) -> Result<(
         }
     }
 
+    // A tenant that another program has created takes the traffic.
+    world.roadstead("place by-hand --owner initech --class shop --hostname b.example")?;
+    world.report_running().await?;
+    ensure!(message(&world.until_reason(SHOPS, "renamed", "Failed").await?).contains("leads to the tenant by-hand"));
+
     let class = world.write("large.yaml", &world.roadstead("get class shop -o yaml")?.replace("name: shop\n", "name: large\n"))?;
     world.roadstead(&format!("apply -f {class}"))?;
     world.kubectl(r#"-n shops patch tenant old --type=merge --patch={"spec":{"class":"large"}}"#)?;

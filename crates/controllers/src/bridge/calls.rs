@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
-use kube::api::{Api, ApiResource, DynamicObject, GroupVersionKind, ListParams, Patch, PatchParams, PostParams};
+use kube::api::{Api, ApiResource, DynamicObject, GroupVersionKind, Patch, PatchParams, PostParams};
 use roadstead_api::v1;
 use roadstead_api::v1::wait_tenants_request::Goal;
 use roadstead_client::{Client, ErrorKind, request_id, send};
 use roadstead_wire::tenant_state::is_deleted;
 use serde_json::{Value, json};
 use tonic_types::StatusExt;
-use tracing::{debug, info};
+use tracing::{debug, info, warn};
 
 use super::definition::{self, definitions, resource};
-use super::object::{CONFIRM_DELETION, FINALIZER, TenantObject, mark_of};
+use super::object::{CONFIRM_DELETION, FINALIZER, KEPT, TenantObject, label_of, owner_of};
 use super::owners::NamespaceOwners;
 use super::status::{Readiness, Reason, Status};
 use crate::error::Error;
@@ -34,7 +34,6 @@ fn core(kind: &str) -> ApiResource {
 
 impl Calls {
     pub(super) async fn place(&self, service: &Client, spec: v1::TenantSpec) -> Result<(), Error> {
-        self.check_hostnames(service, &spec).await?;
         let name = self.object.key.name.clone();
         let request = v1::PlaceTenantRequest { request_id: request_id(), name, spec: Some(spec), ..Default::default() };
         send!(service, "create the tenant", placement, place_tenant, request)?;
@@ -45,56 +44,15 @@ impl Calls {
     pub(super) async fn update(
         &self,
         service: &Client,
-        mut spec: v1::TenantSpec,
+        spec: v1::TenantSpec,
         expected_revision: Option<v1::Revision>,
     ) -> Result<(), Error> {
-        self.check_hostnames(service, &spec).await?;
-        // The object names another class, without a version.
-        if spec.version.is_empty() {
-            let mut current = send!(service, "list the classes", fleet, list_classes, v1::ListClassesRequest::default())?.current_versions;
-            spec.version =
-                current.remove(&spec.class).ok_or_else(|| Error::invalid(format!("the class {} has no current version", spec.class)))?;
-        }
         let (request_id, name) = (request_id(), self.object.key.name.clone());
         let request = v1::UpdateTenantRequest { request_id, name, spec: Some(spec), expected_revision, ..Default::default() };
         let warnings = send!(service, "update the tenant", placement, update_tenant, request)?.warnings;
         let message = [vec!["the tenant has got the object's spec".to_owned()], warnings.clone()].concat().join("; ");
         self.record("Updated", !warnings.is_empty(), &message).await;
         Ok(())
-    }
-
-    /// The service lets tenants of one owner share a hostname, and routes it to the newest. So a copied or renamed object would take a
-    /// customer's traffic to an empty tenant.
-    async fn check_hostnames(&self, service: &Client, spec: &v1::TenantSpec) -> Result<(), Error> {
-        for hostname in &spec.hostnames {
-            let filter = format!("hostname = \"{hostname}\" AND owner = \"{}\"", spec.owner);
-            let mut holders = match service.tenants(&filter, false, usize::MAX).await {
-                // The change itself gets the better message.
-                Err(error) if error.kind() == ErrorKind::Invalid => continue,
-                found => found?,
-            };
-            holders.retain(|tenant| !is_deleted(tenant));
-            if holders.iter().any(|tenant| tenant.name == self.object.key.name) {
-                continue;
-            }
-            for other in holders {
-                if self.gives_up(&other, hostname).await? {
-                    continue;
-                }
-                let next = "Remove it there first. A tenant cannot be renamed: a new name is a new, empty tenant";
-                return Err(Error::invalid(format!("the tenant {} has the hostname {hostname}. {next}", other.name)));
-            }
-        }
-        Ok(())
-    }
-
-    /// Whether the object of another tenant no longer lists a hostname. Otherwise two tenants could never exchange their hostnames.
-    async fn gives_up(&self, other: &v1::Tenant, hostname: &String) -> Result<bool, Error> {
-        let Some(namespace) = mark_of(other) else { return Ok(false) };
-        let (api, name) = (Api::<DynamicObject>::namespaced_with(self.kube.clone(), namespace, &resource()), &other.name);
-        let found = api.list(&ListParams::default().fields(&format!("metadata.name={name}"))).await;
-        let object = found.map_err(|error| failed("read another tenant's object", &error))?.items.pop().map(TenantObject::read);
-        Ok(object.is_some_and(|it| it.declared.is_ok_and(|declared| !declared.spec.hostnames.contains(hostname))))
     }
 
     /// Deletes the tenant of an object that confirms its deletion. Ends without an error if the tenant stays for good.
@@ -109,6 +67,25 @@ impl Calls {
             }
         }
         Ok(())
+    }
+
+    /// Records in the tenant that the object's deletion was called off. A refusal that will not pass does not hold the object.
+    pub(super) async fn keep(&self, service: &Client) -> Result<(), Error> {
+        let Ok(tenant) = self.tenant_to_delete(service).await? else { return Ok(()) };
+        let (false, Some(mut spec)) = (is_deleted(&tenant), tenant.spec) else { return Ok(()) };
+        spec.labels.insert(KEPT.to_owned(), self.deletion_began_s().to_string());
+        let (request_id, name, expected_revision) = (request_id(), tenant.name, tenant.revision);
+        let request = v1::UpdateTenantRequest { request_id, name, spec: Some(spec), expected_revision, ..Default::default() };
+        match send!(service, "record that the tenant stays", placement, update_tenant, request) {
+            Ok(_) => self.record("TenantKept", false, "the tenant stays, because the confirmation of its deletion was removed").await,
+            Err(error) if matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Conflict) => return Err(error.into()),
+            Err(error) => warn!(tenant = self.object.key.name, %error, "called-off deletion not recorded"),
+        }
+        Ok(())
+    }
+
+    fn deletion_began_s(&self) -> i64 {
+        self.object.deleted.unwrap_or_default().as_second()
     }
 
     /// The tenant, or why the confirmation does not count. Reads everything again, because the watches may be behind.
@@ -131,21 +108,24 @@ impl Calls {
             }
             found => found?,
         };
-        let is_allowed = tenant.spec.as_ref().is_some_and(|spec| self.owners.allows(&spec.owner));
+        let is_allowed = owner_of(&tenant).is_some_and(|owner| self.owners.allows(owner));
         if !is_allowed || !object.has(&tenant) || object.status.uid.as_ref() != Some(&tenant.uid) {
             return Ok(Err("it does not belong to this object".to_owned()));
         }
-        // A restore of the API server can bring back a deletion that was carried out and undone.
+        // A restore of the API server can bring back a deletion that was called off, or carried out and undone.
+        let began = self.deletion_began_s();
+        if label_of(&tenant, KEPT).and_then(|text| text.parse::<i64>().ok()).is_some_and(|called_off| called_off >= began) {
+            return Ok(Err("this deletion was called off".to_owned()));
+        }
         let events =
             send!(service, "read the tenant's events", placement, list_tenant_events, v1::ListTenantEventsRequest { name })?.events;
-        let began = object.deleted.unwrap_or_default().as_second();
         let is_undone = events.iter().any(|event| event.kind == "undeleted" && event.time.is_some_and(|time| time.seconds > began));
         Ok(if is_undone { Err("it was undeleted since".to_owned()) } else { Ok(tenant) })
     }
 
     /// A tenant that a restore has undone may still run.
     async fn check_is_gone(&self, service: &Client) -> Result<(), Error> {
-        if self.object.status.uid.is_none() {
+        if self.object.status.uid.is_none() || !self.object.confirms_deletion {
             return Ok(());
         }
         let verdict = verdicts(service, vec![self.object.key.name.clone()], Goal::Deleted).await?.pop().unwrap_or_default();

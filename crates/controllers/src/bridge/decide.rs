@@ -3,7 +3,8 @@
 use roadstead_api::v1;
 use roadstead_wire::tenant_state::{has_desired_state, is_deleted, state_of};
 
-use super::object::{TAKE_OVER, TenantObject, mark_of};
+use super::hostnames::Clashes;
+use super::object::{TAKE_OVER, TenantObject, mark_of, owner_of};
 use super::owners::NamespaceOwners;
 use super::status::{Readiness, Reason, Status};
 
@@ -14,6 +15,8 @@ pub(super) enum Step {
     Update(v1::TenantSpec, Option<v1::Revision>),
     /// Delete the tenant, unless the confirmation does not count.
     Delete,
+    /// Record in the tenant that its deletion was called off.
+    Keep,
     /// Ask the service for its verdict.
     Judge,
     SetFinalizer(bool),
@@ -47,8 +50,9 @@ pub(super) struct Facts<'a> {
     /// Whether another namespace has marked this tenant, and still has an object for it.
     pub(super) has_holder: bool,
     pub(super) is_cluster_silent: bool,
+    pub(super) clashes: &'a Clashes,
     pub(super) results: &'a Results,
-    /// Whether [`Step::Delete`] has ended.
+    /// Whether [`Step::Delete`] or [`Step::Keep`] has ended.
     pub(super) is_released: bool,
     pub(super) now: jiff::Timestamp,
 }
@@ -60,6 +64,7 @@ impl Facts<'_> {
         let must_delete = object.confirms_deletion && !self.is_released;
         match object.deleted {
             Some(_) if must_delete => return self.ask(Step::Delete),
+            Some(_) if object.has_finalizer() && !self.is_released => return self.ask(Step::Keep),
             Some(_) => return object.has_finalizer().then_some(Step::SetFinalizer(false)),
             None if object.has_finalizer() != must_delete => return Some(Step::SetFinalizer(must_delete)),
             None => {}
@@ -84,10 +89,10 @@ impl Facts<'_> {
                 let cause = declared.spec.deadline.as_ref().map_or("", |_| ", whose `deadline` may have passed");
                 return self.show(Reason::Missing, format!("the placement service no longer has this tenant{cause}. {next}"));
             }
-            if object.takes_over {
+            if object.take_over.is_some() {
                 return self.show(Reason::Missing, format!("there is no tenant to take over. For a new, empty tenant, remove {TAKE_OVER}"));
             }
-            return self.ask(Step::Place(declared.change(&object.key, None).filter(|_| !self.results.is_accepted)?));
+            return self.change(Step::Place(declared.change(&object.key, None).filter(|_| !self.results.is_accepted)?));
         };
         if let Some(why) = self.why_foreign(tenant) {
             return self.show(Reason::NameInUse, why);
@@ -97,28 +102,29 @@ impl Facts<'_> {
             return self.show(Reason::Deleted, format!("the tenant is deleted; {next}"));
         }
         match declared.change(&object.key, Some(tenant)).filter(|_| !self.results.is_accepted) {
-            Some(spec) => self.ask(Step::Update(spec, tenant.revision)),
+            Some(spec) => self.change(Step::Update(spec, tenant.revision)),
             None => self.readiness(tenant),
         }
     }
 
     /// Why the object may not manage the tenant with its name.
     fn why_foreign(&self, tenant: &v1::Tenant) -> Option<String> {
+        let next = format!("set the annotation {TAKE_OVER}: \"{}\"", tenant.uid);
         match mark_of(tenant) {
             _ if !self.may_see(tenant) => Some("a tenant of another owner has this name".to_owned()),
             _ if self.object.has(tenant) => None,
             Some(other) if self.has_holder => Some(format!("the object with this name in the namespace {other} manages the tenant")),
-            _ if self.object.takes_over || self.object.status.uid.as_ref() == Some(&tenant.uid) => None,
-            _ if self.object.status.uid.is_some() => Some(format!(
-                "this object had another tenant with this name, which a restore may have made an orphan. To manage the present tenant \
-                 instead, add the annotation {TAKE_OVER}: \"true\""
+            _ if self.object.takes_over(tenant) || self.object.status.uid.as_ref() == Some(&tenant.uid) => None,
+            _ if self.object.status.uid.is_some() || self.object.take_over.is_some() => Some(format!(
+                "this object belongs to another tenant with this name, which was deleted, or which a restore has made an orphan. To give \
+                 the present tenant this spec, {next}"
             )),
-            _ => Some(format!("a tenant with this name exists. To give it this spec, add the annotation {TAKE_OVER}: \"true\"")),
+            _ => Some(format!("a tenant with this name exists. To give it this spec, {next}")),
         }
     }
 
     fn may_see(&self, tenant: &v1::Tenant) -> bool {
-        tenant.spec.as_ref().is_some_and(|spec| self.owners.allows(&spec.owner))
+        owner_of(tenant).is_some_and(|owner| self.owners.allows(owner))
     }
 
     /// Only a verdict makes an object ready. It then stays ready while its spec stays, and its tenant has no trouble.
@@ -127,6 +133,9 @@ impl Facts<'_> {
             return self.show(Reason::AgentSilent, "the agent of the tenant's cluster does not report");
         }
         let (status, reached) = (&self.object.status, Readiness::reached(state_of(tenant)));
+        if let Some(why) = self.clashes.shadowed.as_ref().filter(|_| reached.reason.is_ready()) {
+            return self.show(Reason::Failed, why);
+        }
         let was_ready = status.observed_generation == self.object.generation
             && status.uid.as_ref() == Some(&tenant.uid)
             && status.ready().is_some_and(|ready| ready.reason.is_ready());
@@ -136,6 +145,10 @@ impl Facts<'_> {
             return self.show(reached.reason, reached.message + remark);
         }
         self.ask(Step::Judge)
+    }
+
+    fn change(&self, step: Step) -> Option<Step> {
+        self.clashes.taken.as_ref().map_or_else(|| self.ask(step), |why| self.show(Reason::Refused, why))
     }
 
     /// A call to the service, unless its answer is known.
@@ -164,6 +177,7 @@ mod tests {
         results: Results,
         has_holder: bool,
         is_cluster_silent: bool,
+        clashes: Clashes,
     }
 
     impl Case {
@@ -182,7 +196,8 @@ mod tests {
             let tenant =
                 Some(v1::Tenant { name: "anvils".to_owned(), uid: "1".to_owned(), spec: Some(spec), status, ..Default::default() });
             let object = TenantObject::read(serde_json::from_value(object).unwrap());
-            Self { object, tenant, service: Service::Followed, results: Results::default(), has_holder: false, is_cluster_silent: false }
+            let (results, clashes) = Default::default();
+            Self { object, tenant, service: Service::Followed, results, has_holder: false, is_cluster_silent: false, clashes }
         }
 
         fn ready() -> Self {
@@ -193,10 +208,10 @@ mod tests {
         }
 
         fn step(&self) -> Option<Step> {
-            let Self { object, tenant, service, results, .. } = self;
+            let Self { object, tenant, service, results, clashes, .. } = self;
             let (owners, now) = (&"team=acme".parse().unwrap(), jiff::Timestamp::UNIX_EPOCH);
             let (tenant, has_holder, is_cluster_silent) = (tenant.as_ref(), self.has_holder, self.is_cluster_silent);
-            Facts { object, owners, service, tenant, has_holder, is_cluster_silent, results, is_released: false, now }.next_step()
+            Facts { object, owners, service, tenant, has_holder, is_cluster_silent, clashes, results, is_released: false, now }.next_step()
         }
 
         /// Carries out the next step, which must write the status and be the last one.
@@ -250,17 +265,38 @@ mod tests {
         assert!(matches!(Case { tenant: None, ..Case::new() }.step(), Some(Step::Place(_))));
         assert_eq!(Case { tenant: None, ..Case::ready() }.write(), Reason::Missing);
         let mut case = Case { tenant: None, ..Case::new() };
-        case.object.takes_over = true;
+        case.object.take_over = Some("true".to_owned());
         assert_eq!(case.write(), Reason::Missing);
     }
 
     #[test]
-    fn an_earlier_tenant_with_the_name_needs_a_take_over() {
+    fn another_tenant_with_the_name_needs_a_take_over_with_its_uid() {
         let mut case = Case::ready();
         case.tenant.as_mut().unwrap().uid = "0".to_owned();
         assert_eq!((case.write(), case.object.status.uid.as_deref()), (Reason::NameInUse, Some("1")));
-        case.object.takes_over = true;
+        for leftover in ["true", "1"] {
+            case.object.take_over = Some(leftover.to_owned());
+            assert_eq!(case.step(), None, "{leftover}");
+        }
+        case.object.take_over = Some("0".to_owned());
         assert_eq!(case.step(), Some(Step::Judge));
+    }
+
+    #[test]
+    fn a_new_object_does_not_take_over_a_tenant_with_another_uid() {
+        let mut case = Case::new();
+        case.object.take_over = Some("2".to_owned());
+        assert_eq!(case.write(), Reason::NameInUse);
+    }
+
+    #[test]
+    fn a_clash_of_hostnames_refuses_a_change_or_ends_readiness() {
+        let mut case = Case { tenant: None, ..Case::new() };
+        case.clashes.taken = Some("taken".to_owned());
+        assert_eq!(case.write(), Reason::Refused);
+        let mut case = Case::ready();
+        case.clashes.shadowed = Some("shadowed".to_owned());
+        assert_eq!(case.write(), Reason::Failed);
     }
 
     #[test]
@@ -291,13 +327,13 @@ mod tests {
         let mut case = Case::new();
         case.spec().labels.insert(MARK.to_owned(), "other".to_owned());
         assert_eq!((case.write(), &case.object.status.uid), (Reason::NameInUse, &None));
-        case.object.takes_over = true;
+        case.object.take_over = Some("true".to_owned());
         assert!(matches!(case.step(), Some(Step::Update(spec, _)) if spec.labels[MARK] == "team"));
         case.has_holder = true;
         assert_eq!(case.write(), Reason::NameInUse);
 
         let mut case = Case::new();
-        (case.object.takes_over, case.spec().owner) = (true, "globex".to_owned());
+        (case.object.take_over, case.spec().owner) = (Some("true".to_owned()), "globex".to_owned());
         assert_eq!((case.write(), &case.object.status.class), (Reason::NameInUse, &None));
     }
 

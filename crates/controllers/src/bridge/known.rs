@@ -13,7 +13,9 @@ use tokio::time::Instant;
 use tracing::info;
 
 use super::decide::{Results, Service};
-use super::object::{Key, TenantObject};
+use super::hostnames::{Clashes, Index, Lister, hostnames_of};
+use super::object::{Key, TenantObject, mark_of, owner_of};
+use super::owners::NamespaceOwners;
 use super::queues::Queue;
 use super::watches::Input;
 
@@ -56,6 +58,7 @@ pub(super) struct Known {
     pub(super) service: Service,
     /// All tenants of the fleet, encoded to save memory.
     tenants: HashMap<String, Box<[u8]>>,
+    hostnames: Index,
     pub(super) silent_clusters: HashSet<String>,
     /// The objects that may have a next step.
     pub(super) changed: Queue,
@@ -63,8 +66,8 @@ pub(super) struct Known {
 
 impl Known {
     pub(super) fn new() -> Self {
-        let (entries, tenants, silent_clusters, changed) = Default::default();
-        Self { entries, unlisted: Some(HashSet::new()), service: Service::Connecting, tenants, silent_clusters, changed }
+        let (entries, tenants, hostnames, silent_clusters, changed) = Default::default();
+        Self { entries, unlisted: Some(HashSet::new()), service: Service::Connecting, tenants, hostnames, silent_clusters, changed }
     }
 
     /// Whether objects may be missing.
@@ -79,6 +82,47 @@ impl Known {
     /// Whether the present version of an object asks for the same as an earlier version.
     pub(super) fn still_asks(&self, earlier: &TenantObject) -> bool {
         self.entries.get(&earlier.key).is_some_and(|entry| entry.object.asks_for_same(earlier))
+    }
+
+    /// Compares an object's hostnames with those of its owner's other tenants and objects. Two objects that ask for the same new hostname
+    /// refuse each other. So the order of their arrival does not matter, and neither does a change that the watch has not reported yet.
+    pub(super) fn clashes(&self, object: &TenantObject, tenant: Option<&v1::Tenant>, owners: &[NamespaceOwners]) -> Clashes {
+        let epoch_of = |tenant: &v1::Tenant| tenant.status.as_ref()?.binding.as_ref()?.epoch.map(|it| (it.incarnation, it.index));
+        let (mut clashes, own_epoch) = (Clashes::default(), tenant.and_then(epoch_of));
+        let rival = |lister: &Lister, hostname: &String| match lister {
+            Lister::Tenant(name) if *name != object.key.name => {
+                self.tenant(name).filter(|other| owner_of(other) == object.owner() && !self.gives_up(other, hostname))
+            }
+            Lister::Tenant(_) | Lister::Object(_) => None,
+        };
+        let contends = |key: &Key| {
+            let (owner, allowed) = (self.entries[key].object.owner(), NamespaceOwners::of(&key.namespace, owners));
+            key.name != object.key.name && owner == object.owner() && owner.is_some_and(|owner| allowed.allows(owner))
+        };
+        for hostname in object.hostnames() {
+            let mut listers = self.hostnames.listers(hostname);
+            if hostnames_of(tenant).contains(hostname) {
+                let is_newer = |other: &v1::Tenant| own_epoch.is_some() && epoch_of(other) >= own_epoch;
+                let Some(other) = listers.filter_map(|lister| rival(lister, hostname)).find(is_newer) else { continue };
+                clashes.shadowed =
+                    Some(format!("the hostname {hostname} leads to the tenant {}: remove it from one of the two", other.name));
+            } else if let Some(who) = listers.find_map(|lister| match lister {
+                Lister::Tenant(_) => rival(lister, hostname).map(|other| format!("the tenant {} has", other.name)),
+                Lister::Object(key) => contends(key).then(|| format!("the object {}/{} also asks for", key.namespace, key.name)),
+            }) {
+                let next = "Remove it from one of the two. A tenant cannot be renamed: a new name is a new, empty tenant";
+                clashes.taken = Some(format!("{who} the hostname {hostname}. {next}"));
+            }
+        }
+        clashes
+    }
+
+    /// Whether a tenant's object no longer lists a hostname. Otherwise two tenants could never exchange their hostnames.
+    fn gives_up(&self, tenant: &v1::Tenant, hostname: &String) -> bool {
+        let entry = mark_of(tenant).and_then(|it| self.entries.get(&Key { name: tenant.name.clone(), namespace: it.to_owned() }));
+        let declared =
+            entry.filter(|it| it.object.has(tenant) && it.object.deleted.is_none()).and_then(|it| it.object.declared.as_ref().ok());
+        declared.is_some_and(|declared| !declared.spec.hostnames.contains(hostname))
     }
 
     fn keys_named(&self, name: &str) -> Vec<Key> {
@@ -103,6 +147,7 @@ impl Known {
     fn set_service(&mut self, service: Service) {
         if service != Service::Followed {
             self.tenants.clear();
+            self.hostnames.forget_tenants();
             self.silent_clusters.clear();
         }
         self.service = service;
@@ -120,6 +165,9 @@ impl Known {
                     self.entries.entry(key.clone()).and_modify(Entry::forget_results);
                     self.changed.push(&key);
                 }
+                let (lister, before) = (Lister::Tenant(tenant.name.clone()), self.tenant(&tenant.name));
+                let (old, new) = (hostnames_of(before.as_ref()), hostnames_of(exists.then_some(&tenant)));
+                self.hostnames.replace(&lister, old, new, |key| self.changed.push(key));
                 match exists {
                     true => self.tenants.insert(tenant.name.clone(), tenant.encode_to_vec().into()),
                     false => self.tenants.remove(&tenant.name),
@@ -161,13 +209,88 @@ impl Known {
         self.changed.push(&key);
         match self.entries.get_mut(&key) {
             Some(entry) if entry.object.asks_for_same(&object) => entry.object = object,
-            Some(_) | None => _ = self.entries.insert(key, Entry::new(object)),
+            Some(_) | None => {
+                let before = self.entries.insert(key.clone(), Entry::new(Arc::clone(&object)));
+                self.relist(&key, before, object.hostnames());
+            }
         }
+    }
+
+    fn relist(&mut self, key: &Key, before: Option<Entry>, new: &[String]) {
+        let before = before.map(|entry| entry.object);
+        let old = before.as_deref().map(TenantObject::hostnames).unwrap_or_default();
+        self.hostnames.replace(&Lister::Object(key.clone()), old, new, |other| self.changed.push(other));
     }
 
     /// An object with the same name in another namespace may now take the tenant over.
     pub(super) fn remove(&mut self, key: &Key) {
-        self.entries.remove(key);
+        let before = self.entries.remove(key);
+        self.relist(key, before, &[]);
         self.keys_named(&key.name).iter().for_each(|other| self.changed.push(other));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::super::object::MARK;
+    use super::*;
+
+    fn put_object(known: &mut Known, namespace: &str, name: &str, hostname: &str) {
+        let metadata = json!({"name": name, "namespace": namespace, "uid": hostname});
+        let object = json!({"metadata": metadata, "spec": {"owner": "acme", "class": "shop", "hostnames": [hostname]}});
+        known.put(TenantObject::read(serde_json::from_value(object).unwrap()));
+    }
+
+    fn put_tenant(known: &mut Known, name: &str, owner: &str, index: u64) {
+        let (hostnames, labels) = (vec!["a.example".to_owned()], [(MARK.to_owned(), "team".to_owned())].into());
+        let spec = Some(v1::TenantSpec { owner: owner.to_owned(), hostnames, labels, ..Default::default() });
+        let binding = Some(v1::Binding { epoch: Some(v1::Revision { incarnation: 1, index }), ..Default::default() });
+        let status = Some(v1::TenantStatus { binding, ..Default::default() });
+        known.take_fleet_event(true, Some(Object::Tenant(v1::Tenant { name: name.to_owned(), spec, status, ..Default::default() })));
+    }
+
+    /// Whether a hostname is taken, and whether one is shadowed.
+    fn clashes(known: &Known, name: &str) -> (bool, bool) {
+        let object = &known.entries[&Key { name: name.to_owned(), namespace: "team".to_owned() }].object;
+        let found = known.clashes(object, known.tenant(name).as_ref(), &["team=acme".parse().unwrap()]);
+        (found.taken.is_some(), found.shadowed.is_some())
+    }
+
+    #[test]
+    fn objects_that_ask_for_one_hostname_refuse_each_other_until_one_gives_it_up() {
+        let mut known = Known::new();
+        put_object(&mut known, "team", "first", "a.example");
+        put_object(&mut known, "unbound", "stranger", "a.example");
+        put_tenant(&mut known, "foreign", "globex", 1);
+        assert_eq!(clashes(&known, "first"), (false, false));
+        put_object(&mut known, "team", "copy", "a.example");
+        assert_eq!([clashes(&known, "first"), clashes(&known, "copy")], [(true, false); 2]);
+        while known.changed.pop().is_some() {}
+        put_object(&mut known, "team", "copy", "b.example");
+        assert_eq!(clashes(&known, "first"), (false, false));
+        assert!(std::iter::from_fn(|| known.changed.pop()).any(|key| key.name == "first"));
+    }
+
+    #[test]
+    fn a_tenant_keeps_its_hostname_unless_its_object_gives_it_up() {
+        let mut known = Known::new();
+        put_tenant(&mut known, "old", "acme", 1);
+        put_object(&mut known, "team", "copy", "a.example");
+        assert_eq!(clashes(&known, "copy"), (true, false));
+        put_object(&mut known, "team", "old", "b.example");
+        assert_eq!(clashes(&known, "copy"), (false, false));
+    }
+
+    #[test]
+    fn only_a_newer_tenant_shadows_a_hostname() {
+        let mut known = Known::new();
+        put_object(&mut known, "team", "own", "a.example");
+        put_tenant(&mut known, "own", "acme", 2);
+        put_tenant(&mut known, "undeleted", "acme", 1);
+        assert_eq!(clashes(&known, "own"), (false, false));
+        put_tenant(&mut known, "undeleted", "acme", 3);
+        assert_eq!(clashes(&known, "own"), (false, true));
     }
 }

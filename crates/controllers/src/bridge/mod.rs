@@ -4,13 +4,14 @@
 //! never because an object is missing.
 //!
 //! In reading order: [`owners`] (what a namespace may declare), [`definition`] (the CustomResourceDefinition), `status` (conditions),
-//! [`object`] (reads and prints objects), `decide` (the next step for one object), `calls` (carries steps out), `watches`, `queues`,
-//! `known` (what the watches have reported), [`mod@run`] (the loop). Only `calls`, `watches` and [`mod@run`] do I/O.
+//! [`object`] (reads and prints objects), `hostnames`, `decide` (the next step for one object), `calls` (carries steps out), `watches`,
+//! `queues`, `known` (what the watches have reported), [`mod@run`] (the loop). Only `calls`, `watches` and [`mod@run`] do I/O.
 
 pub mod owners;
 pub mod definition;
 mod status;
 pub mod object;
+mod hostnames;
 mod decide;
 mod calls;
 mod watches;

@@ -18,9 +18,14 @@ use serde_json::{Value, json};
 use super::status::Status;
 
 /// The label of a tenant that names the namespace of its object.
-pub const MARK: &str = "roadstead.dev/bridge";
-/// The annotation with which an object asks for an existing tenant.
+pub(super) const MARK: &str = "roadstead.dev/bridge";
+/// The label of a tenant whose deletion was called off. Its value is the start of that deletion, in seconds since 1970. A restore of the API
+/// server can bring the confirmed deletion back, so only the service can remember this.
+pub(super) const KEPT: &str = "roadstead.dev/kept";
+/// The annotation with which an object asks for an existing tenant. Its value is the tenant's UID, or [`FIRST`].
 pub(super) const TAKE_OVER: &str = "roadstead.dev/take-over";
+/// Asks for any tenant with the object's name, but only while the object has had none. So a leftover annotation takes no later tenant.
+const FIRST: &str = "true";
 /// The annotation with which an object's deletion also deletes its tenant. Its value is the name, so it cannot be set for many objects at once.
 pub(super) const CONFIRM_DELETION: &str = "roadstead.dev/confirm-deletion";
 /// Only objects that confirm their deletion have this finalizer. So an outage of the bridge delays no other deletion.
@@ -53,7 +58,8 @@ pub(super) struct TenantObject {
     pub(super) deleted: Option<Timestamp>,
     pub(super) finalizers: Vec<String>,
     pub(super) confirms_deletion: bool,
-    pub(super) takes_over: bool,
+    /// The value of [`TAKE_OVER`].
+    pub(super) take_over: Option<String>,
     /// The spec, or its problems.
     pub(super) declared: Result<Box<Declared>, String>,
     pub(super) status: Status,
@@ -62,11 +68,16 @@ pub(super) struct TenantObject {
 impl TenantObject {
     pub(super) fn read(mut object: DynamicObject) -> Self {
         let key = Key { name: object.name_any(), namespace: object.namespace().unwrap_or_default() };
-        let is_set = |annotation: &str, value: &str| match object.annotations().get(annotation) {
-            Some(other) if other != value => Err(format!("the annotation {annotation} must have the value \"{value}\"")),
+        let confirms = match object.annotations().get(CONFIRM_DELETION) {
+            Some(other) if *other != key.name => Err(format!("the annotation {CONFIRM_DELETION} must have the value \"{}\"", key.name)),
             found => Ok(found.is_some()),
         };
-        let (confirms, takes_over) = (is_set(CONFIRM_DELETION, &key.name), is_set(TAKE_OVER, "true"));
+        let take_over = match object.annotations().get(TAKE_OVER) {
+            Some(other) if other != FIRST && u64::from_str_radix(other, 16).is_err() => {
+                Err(format!("the annotation {TAKE_OVER} must have the value \"{FIRST}\", or the tenant's UID"))
+            }
+            found => Ok(found.cloned()),
+        };
         let is_unknown = |key: &&String| key.starts_with("roadstead.dev/") && ![CONFIRM_DELETION, TAKE_OVER].contains(&key.as_str());
         let unknown = object.annotations().keys().find(is_unknown);
         let spelling = unknown.map_or(Ok(()), |key| Err(format!("unknown annotation {key}; use {CONFIRM_DELETION} or {TAKE_OVER}")));
@@ -82,8 +93,8 @@ impl TenantObject {
             deleted: metadata.deletion_timestamp.map(|time| time.0),
             finalizers: metadata.finalizers.unwrap_or_default(),
             confirms_deletion: confirms == Ok(true),
-            takes_over: takes_over == Ok(true),
-            declared: confirms.and(takes_over).and(spelling).and_then(|()| Declared::read(&key.name, object.data)).map(Box::new),
+            take_over: take_over.clone().unwrap_or_default(),
+            declared: confirms.and(take_over).and(spelling).and_then(|()| Declared::read(&key.name, object.data)).map(Box::new),
             status: serde_json::from_value(status.clone()).unwrap_or_else(|_| only_uid()),
             key,
         }
@@ -95,8 +106,23 @@ impl TenantObject {
 
     /// Whether two versions of an object ask for the same.
     pub(super) fn asks_for_same(&self, other: &Self) -> bool {
-        let order = |it: &Self| (it.generation, it.deleted.is_some(), it.confirms_deletion, it.takes_over);
-        self.uid == other.uid && order(self) == order(other)
+        let order = |it: &Self| (it.generation, it.deleted.is_some(), it.confirms_deletion);
+        self.uid == other.uid && order(self) == order(other) && self.take_over == other.take_over
+    }
+
+    /// Whether the object's annotation asks for this tenant.
+    pub(super) fn takes_over(&self, tenant: &v1::Tenant) -> bool {
+        self.take_over.as_ref().is_some_and(|value| *value == tenant.uid || (value == FIRST && self.status.uid.is_none()))
+    }
+
+    /// The owner that a valid object names.
+    pub(super) fn owner(&self) -> Option<&str> {
+        self.declared.as_ref().ok().map(|declared| declared.spec.owner.0.as_str())
+    }
+
+    /// The hostnames that the object asks for. An invalid or deleted object asks for none.
+    pub(super) fn hostnames(&self) -> &[String] {
+        self.declared.as_ref().ok().filter(|_| self.deleted.is_none()).map_or(&[], |declared| &declared.spec.hostnames)
     }
 
     /// The tenant's class and version, if the object names another version of this class.
@@ -109,8 +135,8 @@ impl TenantObject {
     pub(super) fn has(&self, tenant: &v1::Tenant) -> bool {
         let is_same = self.status.uid.as_ref().map(|uid| *uid == tenant.uid);
         // A new customer may get the name of a tenant whose object was deleted.
-        let owner = self.declared.as_ref().ok().map(|declared| declared.spec.owner.0.as_str());
-        let may_get = (is_same.is_none() || self.takes_over) && owner == tenant.spec.as_ref().map(|spec| spec.owner.as_str());
+        let is_named = if self.take_over.is_some() { self.takes_over(tenant) } else { is_same.is_none() };
+        let may_get = is_named && self.owner() == owner_of(tenant);
         match mark_of(tenant) {
             Some(namespace) => namespace == self.key.namespace && (is_same == Some(true) || may_get),
             None => is_same == Some(true),
@@ -145,7 +171,9 @@ impl Declared {
             spec.desired = if self.has_desired { spec.desired } else { stored.desired };
             spec.labels = spec.labels.or(stored.labels);
         }
-        spec.labels.get_or_insert_default().insert(MARK.to_owned(), key.namespace.clone());
+        let labels = spec.labels.get_or_insert_default();
+        labels.insert(MARK.to_owned(), key.namespace.clone());
+        labels.extend(current.and_then(|tenant| label_of(tenant, KEPT)).map(|since| (KEPT.to_owned(), since.to_owned())));
         let document = Document { name: key.name.clone(), spec: Spec::Tenant(Box::new(spec)) };
         let change = Change::between(&document, current.map(|tenant| Object::Tenant(Box::new(tenant.clone()))));
         match (change.difference(), change.desired) {
@@ -158,14 +186,28 @@ impl Declared {
 /// The namespace that manages a tenant.
 #[must_use]
 pub fn mark_of(tenant: &v1::Tenant) -> Option<&str> {
-    tenant.spec.as_ref()?.labels.get(MARK).map(String::as_str)
+    label_of(tenant, MARK)
+}
+
+pub(super) fn label_of<'a>(tenant: &'a v1::Tenant, key: &str) -> Option<&'a str> {
+    tenant.spec.as_ref()?.labels.get(key).map(String::as_str)
+}
+
+pub(super) fn owner_of(tenant: &v1::Tenant) -> Option<&str> {
+    tenant.spec.as_ref().map(|spec| spec.owner.as_str())
+}
+
+/// A spec without the bridge's labels, for a tenant that no object has created.
+#[must_use]
+pub fn unmarked(mut spec: v1::TenantSpec) -> v1::TenantSpec {
+    spec.labels.retain(|key, _| key != MARK && key != KEPT);
+    spec
 }
 
 /// An object that takes a tenant over and changes nothing. It leaves the version to roll-outs, and hibernation to operators.
 #[must_use]
 pub fn exported(tenant: &v1::Tenant, namespace: &str) -> Value {
-    let mut stored = tenant.spec.clone().unwrap_or_default();
-    stored.labels.remove(MARK);
+    let mut stored = unmarked(tenant.spec.clone().unwrap_or_default());
     // A deadline in the past would keep the file from creating the tenant again.
     stored.deadline.take_if(|_| tenant.status.as_ref().is_some_and(|status| status.binding.is_some()));
     let mut spec = json!(TenantSpec { class: stored.class.clone(), namespace: None, ..TenantSpec::from(&stored) });
@@ -173,7 +215,7 @@ pub fn exported(tenant: &v1::Tenant, namespace: &str) -> Value {
         fields.remove("desired");
         fields.extend((!stored.labels.is_empty()).then(|| ("labels".to_owned(), json!(stored.labels))));
     }
-    let metadata = json!({"name": tenant.name, "namespace": namespace, "annotations": {TAKE_OVER: "true"}});
+    let metadata = json!({"name": tenant.name, "namespace": namespace, "annotations": {TAKE_OVER: tenant.uid}});
     json!({"apiVersion": API_VERSION, "kind": Kind::Tenant.name(), "metadata": metadata, "spec": spec})
 }
 
@@ -228,7 +270,7 @@ mod tests {
         }))
         .unwrap();
         let mut stored = v1::TenantSpec { labels: [("plan".to_owned(), "pro".to_owned())].into(), ..v1::TenantSpec::from(&spec) };
-        let tenant = v1::Tenant { name: "anvils".to_owned(), spec: Some(stored.clone()), ..Default::default() };
+        let tenant = v1::Tenant { name: "anvils".to_owned(), uid: "1".to_owned(), spec: Some(stored.clone()), ..Default::default() };
         let object = read(exported(&tenant, "shops"));
         stored.labels.insert(MARK.to_owned(), "shops".to_owned());
         assert_eq!(object.declared.unwrap().change(&object.key, Some(&tenant)), Some(stored));

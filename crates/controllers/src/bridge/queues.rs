@@ -7,7 +7,7 @@ use super::object::Key;
 
 /// Changes that are sent at a time. The service writes simultaneous changes to its log together.
 const MAX_CHANGES: usize = 64;
-/// Writes to the API server at a time: few, so that the objects' authors are not slowed.
+/// Writes to the API server at a time, while no change is being sent.
 const MAX_WRITES: usize = 4;
 
 /// Keys in the order of their arrival, each at most once.
@@ -46,7 +46,7 @@ impl Lane {
     /// `None` for verdicts, which are requested for many tenants in one call.
     pub(super) fn of(step: &Step) -> Option<Self> {
         match step {
-            Step::Place(_) | Step::Update(..) | Step::Delete => Some(Self::Service),
+            Step::Place(_) | Step::Update(..) | Step::Delete | Step::Keep => Some(Self::Service),
             Step::SetFinalizer(_) | Step::WriteStatus(_) => Some(Self::ApiServer),
             Step::Judge => None,
         }
@@ -61,7 +61,13 @@ pub(super) struct Queues {
 
 impl Queues {
     fn has_room(&self, lane: Lane) -> bool {
-        self.lanes[lane as usize].1 < [MAX_CHANGES, MAX_WRITES][lane as usize]
+        let [(_, changes), (_, writes)] = &self.lanes;
+        match lane {
+            Lane::Service => *changes < MAX_CHANGES,
+            // While changes arrive, their authors need the API server more than the statuses do.
+            Lane::ApiServer if *changes > 0 => *writes == 0,
+            Lane::ApiServer => *writes < MAX_WRITES,
+        }
     }
 
     /// An object whose lane has room now. It must be decided again, because its step may have changed.

@@ -142,6 +142,7 @@ impl Bridge {
             tenant,
             has_holder: holder.is_some_and(|holder| holder != *key && known.entries.contains_key(&holder)),
             is_cluster_silent: binding.is_some_and(|binding| known.silent_clusters.contains(&binding.cluster)),
+            clashes: &known.clashes(&entry.object, tenant, &self.owners),
             results: &entry.results,
             is_released: entry.is_released,
             now: jiff::Timestamp::now(),
@@ -228,10 +229,11 @@ impl Bridge {
 
     fn note_change(&mut self, calls: &Calls, step: &Step, began: Instant, result: Result<(), Error>) {
         let key = &calls.object.key;
-        let Some(entry) = self.known.entries.get_mut(key).filter(|entry| entry.object.asks_for_same(&calls.object)) else { return };
+        let is_wanted = self.known.still_asks(&calls.object);
+        let Some(entry) = self.known.entries.get_mut(key).filter(|_| is_wanted) else { return };
         match (result.map_err(|error| calls.readiness_after(&error)), step) {
             (Ok(()), Step::Delete) if entry.is_gone => self.known.remove(key),
-            (Ok(()), Step::Delete) => entry.is_released = true,
+            (Ok(()), Step::Delete | Step::Keep) => entry.is_released = true,
             (Ok(()), _) => {
                 entry.results.is_accepted = entry.since <= began;
                 self.pause(key);
@@ -287,6 +289,7 @@ async fn carry_out(calls: Calls, service: Client, step: Step, began: Instant, wi
         Step::Place(spec) => unless(withdrawn, calls.place(&service, spec)).await,
         Step::Update(spec, revision) => unless(withdrawn, calls.update(&service, spec, revision)).await,
         Step::Delete => unless(withdrawn, calls.delete(&service)).await,
+        Step::Keep => unless(withdrawn, calls.keep(&service)).await,
         Step::Judge => unreachable!("verdicts have no lane"),
         Step::SetFinalizer(is_wanted) => {
             let written = calls.set_finalizer(is_wanted).await;

@@ -3,7 +3,7 @@
 use clap::Args;
 use roadstead_api::v1;
 use roadstead_client::{request_id, send};
-use roadstead_controllers::bridge::object::MARK;
+use roadstead_controllers::bridge::object::unmarked;
 
 use super::restoring::{choose, follow, warn_if_live};
 use super::tenant::{status_of, tenant_name};
@@ -65,8 +65,7 @@ impl CloneTenant {
                 deny_egress: !self.egress,
                 deletion_protection: false,
                 desired: v1::Desired::Running.into(),
-                labels: spec.labels.clone().into_iter().filter(|(key, _)| key != MARK).collect(),
-                ..spec
+                ..unmarked(spec)
             });
             let (tenant, original, backup) = (name.clone(), original.name, Some(backup.clone()));
             let allow_egress = Some(self.egress);

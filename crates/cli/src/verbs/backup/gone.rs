@@ -7,7 +7,7 @@ use futures::{StreamExt, stream};
 use roadstead_agent::backup::Saved;
 use roadstead_api::v1;
 use roadstead_client::{Client, request_id, send};
-use roadstead_controllers::bridge::object::MARK;
+use roadstead_controllers::bridge::object::unmarked;
 use roadstead_core::rules::backup::key_of;
 use roadstead_wire::backup::tenant_of_repository;
 use roadstead_wire::clone::MAX_INHERITED;
@@ -244,9 +244,7 @@ impl Gone<'_> {
         // The first backup in another store still lists the repositories of the earlier store.
         inherited.retain(|earlier| key_of(earlier) == key_of(&repository));
         inherited.truncate(MAX_INHERITED);
-        let (mut spec, backup) = (tenant.spec, Some(backup));
-        // No object has created the new tenant.
-        spec.iter_mut().for_each(|spec| drop(spec.labels.remove(MARK)));
+        let (spec, backup) = (tenant.spec.map(unmarked), Some(backup));
         new.tenants.push(v1::CloneTenantRequest {
             tenant: name,
             spec,
