@@ -368,6 +368,7 @@ test("new keys of the provider are used, and its outage ends only new logins of 
   const session = await sessionOf(page);
   await page.close();
   const withdrawn = provider.jwt();
+  assert.equal((await listWith(withdrawn)).status, 200);
   provider.register(url);
   await until(
     async () => (await listWith(provider.jwt())).status === 200,

@@ -125,12 +125,8 @@ function remove(tenant) {
 async function fateOfVolumes({ spec }) {
   const { classes } = await fleet.ListClasses({});
   const own = classes.find(({ name, version }) => name === spec?.class && version === spec.version);
-  // A client gets only the names and versions of classes.
-  if (!own?.requests) {
-    const unknown = `Your role cannot read whether the class ${spec?.class}@${spec?.version} keeps volumes, or for how long.`;
-    return notice("bad", `Its volumes may be deleted at once and for good. ${unknown} If you may need the data, ask an operator first.`);
-  }
-  if (!Number.parseFloat(own.retain ?? "0"))
+  if (!own?.retain) return notice("bad", "Its class's retention time is unknown: its volumes may be deleted at once and for good.");
+  if (!Number.parseFloat(own.retain))
     return notice("bad", "Its class has no retention time: its volumes are deleted at once and for good.");
   return h("p", `Its volumes are kept for ${duration(own.retain)}, and are deleted then. Until then, you can undelete it.`);
 }
