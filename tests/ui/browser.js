@@ -52,9 +52,12 @@ export async function load(page, address, errors) {
   page.on("pageerror", (error) => errors.push(String(error.stack)));
   page.on("console", (message) => /Content.Security.Policy|Trusted/.test(message.text()) && errors.push(message.text()));
   if (process.env.UI_FROM_SOURCES) {
-    await page.route(/\.(js|css|svg)$/, (route) =>
-      route.fulfill({ path: join(ROOT, "crates/cli/src/ui/page", new URL(route.request().url()).pathname) }),
-    );
+    // A route of the context outlasts `page.unrouteAll`.
+    await page
+      .context()
+      .route(/\.(js|css|svg)$/, (route) =>
+        route.fulfill({ path: join(ROOT, "crates/cli/src/ui/page", new URL(route.request().url()).pathname) }),
+      );
   }
   await page.goto(address);
   return page;
