@@ -59,6 +59,7 @@ export function testFailover({ errors, browser }) {
     await confirm(page, "Fail over");
     await untilState(page, "Incomplete");
     await page.getByText("leaves 1 tenant of lost stopped").waitFor();
+    await page.getByText(/make a new plan with roadstead plan failover lost.*--restore/).waitFor();
     assert.deepEqual(await card("Tenants that were not started").getByRole("link").allInnerTexts(), ["stranded"]);
     assert.equal(await page.locator(".notices > .notice.quiet").count(), 0);
     assert.deepEqual(await card("Notes from before the failover").locator(".notice").allInnerTexts(), notes);

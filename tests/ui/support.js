@@ -17,8 +17,8 @@ const LONG = {
   label: "W".repeat(128),
 };
 const HOUR_MS = 3_600_000;
-/** Prints the tenant's banner, and listens on its port. */
-const SERVER = 'console.log(process.argv[2]); require("http").createServer().listen(process.argv[1], "127.0.0.1")';
+/** Prints the tenant's banner in red, and listens on its port. */
+const SERVER = 'console.log("\\x1b[31m" + process.argv[2]); require("http").createServer().listen(process.argv[1], "127.0.0.1")';
 const REQUESTS = { cpu: 1, memory: "1Gi", pods: 1, largestPod: { cpu: 1, memory: "1Gi" } };
 
 /**
@@ -120,6 +120,7 @@ export function testSupport({ fleet, errors, browser, page }) {
     assert.match(url ?? "", /^http:\/\/handbook\.localhost:\d+/);
     await card("Pods and logs").getByRole("row", { name: /^web/ }).waitFor();
     await card("Pods and logs").getByText("wiki 1 is ready").waitFor();
+    assert.doesNotMatch(await card("Pods and logs").innerText(), /\[31m/);
     await card("Recent changes")
       .getByRole("row", { name: /Placed.*admin:/ })
       .waitFor();
@@ -246,6 +247,12 @@ export function testSupport({ fleet, errors, browser, page }) {
     await loseVolume("juniper-blog");
     assert.deepEqual(await mainButton().allInnerTexts(), ["Start the old copy…"]);
     await card("Status").getByText("has an old copy").waitFor();
+    assert.ok(!(await buttons(page())).includes("Move back…"));
+    await enter(page(), "/migrations");
+    await page().getByRole("row", { name: "juniper-blog" }).getByRole("button", { name: "Move back…" }).click();
+    await refuse(page(), "Move back", "has lost a volume, so it cannot move back");
+    await confirm(page(), "Cancel");
+    await enter(page(), "/tenants/juniper-blog");
     await mainButton().click();
     await page().getByLabel("Type juniper-blog to confirm").fill("juniper-blog");
     await confirm(page(), "Start the old copy");
@@ -353,7 +360,7 @@ export function testSupport({ fleet, errors, browser, page }) {
     assert.deepEqual(await buttons(client), ["Delete…", "Hibernate…", "Back up now", "Restore…"]);
     assert.equal(await client.locator("a[href^='#/clusters'], [role=alert]").count(), 0);
     await press(client, "Delete…");
-    await client.getByText(/may be deleted at once and for good. Your role cannot read whether the class wiki@1 keeps/).waitFor();
+    await client.getByText("no retention time: its volumes are deleted at once").waitFor();
     await confirm(client, "Cancel");
     await press(client, "Back up now");
     await client.getByText("A backup of handbook is requested").waitFor();

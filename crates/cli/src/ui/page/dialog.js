@@ -8,6 +8,8 @@ import { refresh } from "./route.js";
 
 /** How long the message about a successful change stays. */
 const TOAST_MS = 6000;
+/** A dry run begins after this pause in typing, so that not every key causes a call. */
+const TYPING_PAUSE_MS = 300;
 
 /**
  * @typedef {object} Question
@@ -18,7 +20,7 @@ const TOAST_MS = 6000;
  * @property {(values: T.Values) => Promise<string>} run Makes the change, and returns the message about its success.
  * @property {boolean} [isDangerous] The button is red, and Enter alone does not press it.
  * @property {(values: T.Values) => T.Content} [fields] Called again after every change of a value.
- * @property {(values: T.Values) => Promise<T.Content>} [preview] Shows a dry run.
+ * @property {(values: T.Values) => Promise<T.Content>} [preview] Shows a dry run. `run` gets only values whose dry run has succeeded and is shown.
  */
 
 /**
@@ -73,26 +75,36 @@ export function ask({ title, text, warning, verb, run, isDangerous = false, fiel
   const intro = [h("p", prose(text)), !!warning && notice("warn", warning)];
   const form = /** @type {HTMLFormElement} */ (h("form", intro, inputs, outcome, failure, h("footer", cancel, submit)));
   const values = () => Object.fromEntries([...new FormData(form)].map(([name, value]) => [name, String(value).trim()]));
-  let latestPreview = 0;
+  let [latestPreview, hasPreviewFailed] = [0, false];
 
-  /** @param {string} [changed] Name of the field. */
-  async function update(changed) {
+  /** @param {Event} [edit] */
+  async function update(edit) {
     show(inputs, fields?.(values()));
     show(failure, false);
-    // A new dry run after `typedName` would move the button away from the click that has caused it.
-    if (!preview || changed === "typed") return;
+    // No dry run depends on the field of `typedName`.
+    if (!preview || Reflect.get(edit?.target ?? {}, "name") === "typed") return;
     const own = ++latestPreview;
+    // A disabled button also keeps Enter from submitting the form.
+    submit.toggleAttribute("disabled", true);
     outcome.setAttribute("aria-busy", "true");
-    const content = await preview(values()).catch(problem);
+    if (edit instanceof InputEvent) await new Promise((resolve) => setTimeout(resolve, TYPING_PAUSE_MS));
     if (own !== latestPreview) return;
+    const result = await preview(values()).then(
+      (content) => ({ content, hasFailed: false }),
+      (error) => ({ content: problem(error), hasFailed: true }),
+    );
+    if (own !== latestPreview) return;
+    hasPreviewFailed = result.hasFailed;
+    submit.removeAttribute("disabled");
     outcome.removeAttribute("aria-busy");
-    show(outcome, content);
+    show(outcome, result.content);
   }
 
-  form.onchange = ({ target }) => update(/** @type {HTMLInputElement} */ (target).name);
+  form.oninput = update;
   form.onsubmit = async (event) => {
     event.preventDefault();
     if (submit.ariaBusy) return;
+    if (hasPreviewFailed) return update();
     submit.ariaBusy = "true";
     try {
       succeed(await run(values()));

@@ -15,6 +15,9 @@ const TITLE = "Pods and logs";
 const LOGS_LIFE_MS = 30_000;
 /** The last lines of each container, if all containers are shown, and if one is chosen. */
 const TAIL = { all: 10, one: 300 };
+/** The control sequences of terminals, such as colour codes. */
+// biome-ignore lint/suspicious/noControlCharactersInRegex: each sequence begins with the character ESC.
+const ANSI_CODES = /\x1b\[[0-?]*[ -/]*[@-~]/g;
 
 /**
  * @param {T.Tenant} tenant
@@ -104,7 +107,11 @@ function containerState({ pod, waitsFor, ended }) {
  */
 function log({ lines, errors, more }, namesSources) {
   const sources = Map.groupBy(lines, ({ pod, container }) => [pod, container].filter(Boolean).join("/"));
-  const line = (/** @type {T.LogLine} */ { time, text }) => [!!time && h("span.quiet", `${new Date(time).toLocaleString()} `), text, "\n"];
+  const line = (/** @type {T.LogLine} */ { time, text }) => [
+    !!time && h("span.quiet", `${new Date(time).toLocaleString()} `),
+    text.replace(ANSI_CODES, ""),
+    "\n",
+  ];
   const text = [...sources].map(([source, own]) => [namesSources && h("strong", source, "\n"), own.map(line)]);
   return [
     errors.map((error) => notice("warn", error)),

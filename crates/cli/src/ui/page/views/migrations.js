@@ -1,7 +1,7 @@
 // Tenants that move: the list, the card on a tenant's page, and the dialogs that begin and control a migration.
 
 /** @import * as T from "../types.js" */
-import { allClusters, migrations, Problem, present } from "../api.js";
+import { allClusters, migrations, Problem, placement, present } from "../api.js";
 import { ask, checkbox, checkSame, perform, sameTenant, select } from "../dialog.js";
 import { h } from "../dom.js";
 import { bytes, capitalised, count, duration, label, money, NONE, number, sum } from "../format.js";
@@ -93,15 +93,18 @@ export function migrationTable(all) {
         cell: (migration) => [copyBar(migration), h("p.quiet", holdUp(migration)), differences(migration)],
       },
       { title: "Stop", look: "number", cell: ({ measuredStop, predictedStop }) => duration(measuredStop ?? predictedStop) },
-      { title: "Actions", look: "actions", cell: controls },
+      { title: "Actions", look: "actions", cell: (migration) => controls(migration) },
     ],
     all,
     ({ tenant }) => tenant,
   );
 }
 
-/** @param {T.Migration} migration */
-export function migrationCard(migration) {
+/**
+ * @param {T.Migration} migration
+ * @param {T.Tenant} tenant
+ */
+export function migrationCard(migration, tenant) {
   const { verifiedRound: round, predictedStop, predictedRange: range, predictedEnd } = migration;
   const between =
     range?.least && range.most ? ` (${duration(range.least)} to ${duration(range.most)}${range.guess ? ", a guess" : ""})` : "";
@@ -124,7 +127,7 @@ export function migrationCard(migration) {
       ["Predicted end", !!predictedEnd && time(predictedEnd)],
     ]),
   ];
-  return card("Migration", content, controls(migration));
+  return card("Migration", content, controls(migration, !hasLostVolume(tenant)));
 }
 
 /** @param {T.VolumeChoice[]} volumes */
@@ -178,11 +181,14 @@ function copyBar({ progress: copy }) {
   ];
 }
 
+/** @param {T.Tenant | undefined} tenant */
+export const hasLostVolume = (tenant) => tenant?.status?.trouble?.kind === "KIND_VOLUME_LOST";
+
 /**
  * The buttons that the stage allows. None of them loses data.
  * @param {T.Migration} migration
  */
-function controls({ id, tenant: name, source, target, stage, paused, volumes, oldCopies }) {
+function controls({ id, tenant: name, source, target, stage, paused, volumes, oldCopies }, offersBack = true) {
   const control = async (/** @type {T.ControlMigrationRequest_Action} */ action) => {
     // A queued move has no id yet.
     if (stage !== "MIGRATION_STAGE_QUEUED") checkSame("move", id, (await migrations.GetMigration({ name })).migration);
@@ -200,13 +206,20 @@ function controls({ id, tenant: name, source, target, stage, paused, volumes, ol
     `The tenant stays in ${source}${oldCopies.some(({ cluster }) => cluster === target) ? "" : ", and the copy is deleted"}.`,
     `${name} stays in ${source}.`,
   );
-  const back = confirmed(
-    "Move back",
-    "ACTION_BACK",
-    `Move ${name} back?`,
-    `The tenant is stopped again, and returns to ${source} with everything that it wrote since.`,
-    `${name} returns to ${source}.`,
-  );
+  const moveBack = {
+    title: `Move ${name} back?`,
+    text: `The tenant is stopped again, and returns to ${source}.`,
+    verb: "Move back",
+    isDangerous: true,
+    // A list of migrations does not have the troubles of their tenants.
+    async preview() {
+      if (hasLostVolume((await placement.ExplainTenant({ name })).tenant))
+        throw new Problem(409, `${name} has lost a volume, so it cannot move back`, ["open the tenant's page, which has the remedy"]);
+      return h("p", "It keeps everything that it wrote since the move.");
+    },
+    run: () => control("ACTION_BACK").then(warned(`${name} returns to ${source}.`)),
+  };
+  const back = offersBack && action("Move back…", () => ask(moveBack));
   const keepsDisks = volumes.length > 0 && volumes.every(({ way }) => way === "VOLUME_WAY_HAND_OVER");
   const leftover = keepsDisks ? "old namespace, but not the disks," : "old volumes";
   const earlier = oldCopies.map(({ cluster }) => cluster).filter((cluster) => cluster !== source);

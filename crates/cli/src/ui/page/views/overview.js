@@ -28,7 +28,7 @@ const [LARGE_FLEET, PAUSE_MS_PER_TENANT, MAX_PAUSE_MS] = [10_000, 0.6, 300_000];
  * The findings that move the list to the top of the page.
  * @type {T.Finding_Reason[]}
  */
-const URGENT = ["REASON_TENANT_IN_TROUBLE", "REASON_MIGRATION_IN_TROUBLE", "REASON_ROLLOUT_HALTED"];
+const URGENT = ["REASON_FENCED", "REASON_TENANT_IN_TROUBLE", "REASON_MIGRATION_IN_TROUBLE", "REASON_ROLLOUT_HALTED"];
 /** @type {T.Finding_Reason[]} */
 const GRAVE = [...URGENT, "REASON_REPLICA_INACTIVE", "REASON_CLUSTER_SILENT", "REASON_CLUSTER_OVERFULL", "REASON_CAPACITY"];
 /**
@@ -153,7 +153,7 @@ function mapLegend() {
  */
 async function concernsOf(finding, running) {
   const { reason, objects } = finding;
-  if (URGENT.includes(reason)) {
+  if (URGENT.includes(reason) && reason !== "REASON_FENCED") {
     const read = reason === "REASON_TENANT_IN_TROUBLE" ? tenantConcerns(finding) : running.then((work) => workConcerns(finding, work));
     const details = await read.catch(() => []);
     if (details.length > 0) return details;

@@ -60,7 +60,7 @@ export async function planView({ name, query }) {
  * What a failover that has ended waits for, and the tenants that it has not started.
  * @param {T.Plan} plan
  */
-function outcome({ verdict, moves, staying }) {
+function outcome({ spec, verdict, moves, staying }) {
   if (!verdict) return false;
   const whys = new Map([
     ...staying.map(({ tenant, why }) => /** @type {const} */ ([tenant, why])),
@@ -75,7 +75,13 @@ function outcome({ verdict, moves, staying }) {
     (tenant) => tenant,
     "down",
   );
+  const next =
+    "Next: a plan is applied only once. To start tenants that are still in the lost cluster, make a new plan with " +
+    `\`roadstead plan failover ${spec?.cluster}\`, which also shows their backups. ` +
+    "Restore the backups with `roadstead plan apply PLAN --confirm-stopped --restore --recovery-key FILE --watch`. " +
+    "A tenant without a backup starts only if you give up its data with `--accept-loss`.";
   return [
+    verdict.reason === "REASON_TENANTS_LEFT" && notice("warn", next),
     verdict.result === "RESULT_WAITING" && notice("busy", verdict.message),
     verdict.warnings.map((warning) => notice("warn", warning)),
     verdict.result === "RESULT_FAILED" && verdict.tenants.length > 0 && card("Tenants that were not started", list),

@@ -1,7 +1,7 @@
 // One tenant. The page leads with what support needs: whether the tenant answers, its links, its trouble, its logs and its recent changes.
 
 /** @import * as T from "../types.js" */
-import { hasStatus, instances, migrations, placement, present, seesFleet } from "../api.js";
+import { hasStatus, instances, migrations, placement, present, rollouts, seesFleet } from "../api.js";
 import { h } from "../dom.js";
 import { LIMITS } from "../fill.js";
 import { amount, bytes, capitalised, label, number } from "../format.js";
@@ -12,13 +12,15 @@ import { table } from "../table.js";
 import { gitNamespace, isDeleted, stopActions, wakeAction } from "./changes.js";
 import { availability, remedyOf } from "./condition.js";
 import { logCard } from "./logs.js";
-import { migrationCard, moveTenant } from "./migrations.js";
+import { hasLostVolume, migrationCard, moveTenant } from "./migrations.js";
 import { placementCard } from "./placement.js";
 import { abortedRestore, backupCard } from "./restore.js";
 import { clusterOf, isHibernated, tenantBadges, troubleTime } from "./tenants.js";
 
 /** How long a tenant's addresses are shown before its agent is asked again. */
 const ADDRESSES_LIFE_MS = 30_000;
+/** How long a roll-out is shown before it is read again. Each read counts all tenants of the roll-out. */
+const ROLLOUT_LIFE_MS = 30_000;
 /** The events that are shown until the user asks for all. */
 const RECENT_EVENTS = 6;
 
@@ -43,7 +45,7 @@ export async function tenantView({ name, query }) {
     heading(name, { badges, text, actions: [actions(tenant, isMoving, remedy.replaces), remedy.button] }),
     statusCard(tenant, remedy.advice, aborted),
     // The cards below keep their positions, and with them the focus, when these cards come and go.
-    h("div.notices", migration && migrationCard(migration), waits && placementCard(explained)),
+    h("div.notices", migration && migrationCard(migration, tenant), waits && placementCard(explained)),
     h("div.notices", !!status.binding && !isDeleted(tenant) && logCard(tenant, query)),
     h("div.columns", history, backupCard(tenant, query.has("backups"), remedy.replaces)),
     h(`div.${waits ? "notices" : "columns"}`, !waits && placementCard(explained), card("Details", details(tenant))),
@@ -89,11 +91,26 @@ function statusCard(tenant, advice, aborted) {
           h("p.quiet", "No data was restored. ", !!aborted.since && ["Ended ", time(aborted.since)]),
         ],
       ],
+      ["Roll-out", rolloutOfVersion(tenant)],
       ["What to do", advice && prose(advice)],
       ["Links", !isDeleted(tenant) && addresses(tenant)],
       ["Declared in Git", namespace && ["by an object in the namespace ", h("code", namespace), ". Make lasting changes there."]],
     ]),
   );
+}
+
+/**
+ * Links a tenant that is blocked or not ready to the roll-out of its version.
+ * @param {T.Tenant} tenant
+ */
+function rolloutOfVersion(tenant) {
+  const [spec, kind] = [present(tenant.spec), tenant.status?.trouble?.kind];
+  if (!seesFleet() || (kind !== "KIND_BLOCKED" && kind !== "KIND_WAITS")) return false;
+  const read = () => rollouts.GetRollout({ class: spec.class });
+  const rollout = inBackground(`rollout/${tenant.uid}`, untilChanged(tenant, ROLLOUT_LIFE_MS), read).answer?.rollout;
+  if (rollout?.version !== spec.version || rollout.undo) return false;
+  const page = h("a", { href: address("rollouts", spec.class) }, `roll-out of ${spec.class}@${spec.version}`);
+  return [`${rollout.startedBy} started the `, page, " ", time(rollout.startTime), ". If that version is the cause, undo the roll-out."];
 }
 
 /** @param {T.Tenant} tenant */
@@ -172,7 +189,7 @@ function historyCard(events, showsAll) {
 function actions(tenant, isMoving, replaced) {
   const { status } = tenant;
   if (isDeleted(tenant)) return false;
-  const canMove = !!status?.binding && !isMoving && status.trouble?.kind !== "KIND_VOLUME_LOST";
+  const canMove = !!status?.binding && !isMoving && !hasLostVolume(tenant);
   return [
     stopActions(tenant),
     isHibernated(tenant) && replaced !== "wake" && wakeAction(tenant, ""),
