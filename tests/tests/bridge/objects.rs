@@ -140,6 +140,10 @@ async fn only_a_confirmed_deletion_deletes(world: &mut Bridged) -> Result<()> {
     ensure!(world.until_reason(SHOPS, "kept", "InProgress").await?["status"]["uid"] == uids[0], "the object has another tenant");
     world.until_reason(SHOPS, "planned", "Deleted").await?;
 
+    world.apply(&[confirmed(object(SHOPS, "no.name", "acme"))])?;
+    world.until_reason(SHOPS, "no.name", "Invalid").await?;
+    world.kubectl("-n shops delete tenant no.name --timeout=300s")?;
+
     // A paused bridge cannot add its finalizer in time.
     world.bridge.as_mut().context("no bridge runs")?.signal(Signal::STOP)?;
     world.kubectl("-n shops annotate tenant hasty roadstead.dev/confirm-deletion=hasty")?;

@@ -18,15 +18,16 @@ async fn no_outage_restore_or_deleted_namespace_deletes_a_tenant() -> Result<()>
         world.until_reason(TEAM, name, "InProgress").await?;
     }
     objects_change_while_the_bridge_is_down(&mut world).await?;
-    the_api_server_forgets_an_object(&mut world).await?;
+    // After this outage, the service's clock is behind that of the API server.
     the_service_is_down(&mut world).await?;
+    the_api_server_forgets_an_object(&mut world).await?;
     the_service_forgets_a_tenant(&world).await?;
     a_namespace_with_many_objects_is_deleted(&world).await?;
 
     world.kubectl("delete customresourcedefinition tenants.roadstead.dev --timeout=300s")?;
     until("the bridge has defined its kind again", || async { world.apply(&[object(TEAM, "second", "acme")]) }).await?;
     world.until_reason(TEAM, "second", "Running").await?;
-    check_none_is_deleted(&world, MANY + 6).await
+    check_none_is_deleted(&world, MANY + 7).await
 }
 
 async fn objects_change_while_the_bridge_is_down(world: &mut Bridged) -> Result<()> {
@@ -41,13 +42,17 @@ async fn objects_change_while_the_bridge_is_down(world: &mut Bridged) -> Result<
 }
 
 async fn the_api_server_forgets_an_object(world: &mut Bridged) -> Result<()> {
-    // The backup has a deletion that waits, and is called off later.
+    // The backup has two deletions that wait. Later, one is called off, and the other is carried out and undone.
     let mut protected = confirmed(object(TEAM, "protected", "acme"));
     protected["spec"]["deletionProtection"] = json!(true);
-    world.apply(&[protected])?;
-    world.until_reason(TEAM, "protected", "InProgress").await?;
-    world.kubectl("-n team delete tenant protected --wait=false")?;
-    world.until_reason(TEAM, "protected", "Refused").await?;
+    let mut undone = confirmed(object(TEAM, "undone", "acme"));
+    undone["spec"]["deletionProtection"] = json!(true);
+    world.apply(&[protected, undone])?;
+    for name in ["protected", "undone"] {
+        world.until_reason(TEAM, name, "InProgress").await?;
+        world.kubectl(&format!("-n team delete tenant {name} --wait=false"))?;
+        world.until_reason(TEAM, name, "Refused").await?;
+    }
     let copy = world.group.folder().join("etcd-backup");
     let save = |folder: &std::path::Path| {
         ensure!(Command::new("cp").arg("-a").arg(folder).arg(&copy).status()?.success());
@@ -60,11 +65,15 @@ async fn the_api_server_forgets_an_object(world: &mut Bridged) -> Result<()> {
     world.kubectl("-n team wait tenant/protected --for=delete --timeout=300s")?;
     world.apply(&[object(TEAM, "protected", "acme")])?;
     until_tenant(world, "protected", |it| it.spec.as_ref().is_some_and(|spec| !spec.deletion_protection)).await?;
+    let spec = world.tenant("undone").await?.spec.map(|spec| v1::TenantSpec { deletion_protection: false, ..spec });
+    world.placing()?.update_tenant(v1::UpdateTenantRequest { name: "undone".to_owned(), spec, ..Default::default() }).await?;
+    world.kubectl("-n team wait tenant/undone --for=delete --timeout=300s")?;
+    world.roadstead("undelete undone")?;
     world.plane.restart_etcd(|folder| Ok(std::fs::remove_dir_all(folder).and_then(|()| std::fs::rename(&copy, folder))?)).await?;
     until("the kind is served", || async { world.apply(&[object(TEAM, "later", "acme")]) }).await?;
     ensure!(world.until_reason(TEAM, "later", "InProgress").await?["status"]["uid"] == uid, "the object has another tenant");
-    world.kubectl("-n team wait tenant/protected --for=delete --timeout=300s")?;
-    check_none_is_deleted(world, 5).await
+    world.kubectl("-n team wait tenant/protected tenant/undone --for=delete --timeout=300s")?;
+    check_none_is_deleted(world, 7).await
 }
 
 async fn the_service_is_down(world: &mut Bridged) -> Result<()> {
@@ -82,7 +91,7 @@ async fn the_service_is_down(world: &mut Bridged) -> Result<()> {
     world.group.start_replica(1)?;
     world.until_reason(TEAM, "patient", "InProgress").await?;
     world.kubectl("-n team wait tenant/first --for=delete --timeout=300s")?;
-    check_none_is_deleted(world, 6).await
+    check_none_is_deleted(world, 4).await
 }
 
 async fn the_service_forgets_a_tenant(world: &Bridged) -> Result<()> {
@@ -106,7 +115,7 @@ async fn the_service_forgets_a_tenant(world: &Bridged) -> Result<()> {
     world.until_reason(TEAM, "forgotten", "Missing").await?;
     world.kubectl("-n team wait tenant/leaving --for=delete --timeout=300s")?;
     until_tenant(world, "third", has_change).await?;
-    check_none_is_deleted(world, 6).await
+    check_none_is_deleted(world, 7).await
 }
 
 /// Every tenth object confirms its deletion.
@@ -121,5 +130,5 @@ async fn a_namespace_with_many_objects_is_deleted(world: &Bridged) -> Result<()>
     until_none_left("all objects have tenants", || left(|object| object["status"]["uid"].is_string())).await?;
     world.kubectl("delete namespace shops --wait=false")?;
     until_none_left("all objects are gone", || left(|_| false)).await?;
-    check_none_is_deleted(world, MANY + 6).await
+    check_none_is_deleted(world, MANY + 7).await
 }

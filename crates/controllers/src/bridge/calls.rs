@@ -12,9 +12,9 @@ use tonic_types::StatusExt;
 use tracing::{debug, info, warn};
 
 use super::definition::{self, definitions, resource};
-use super::object::{CONFIRM_DELETION, FINALIZER, KEPT, TenantObject, label_of, owner_of};
+use super::object::{CONFIRM_DELETION, FINALIZER, KEPT, TenantObject, owner_of};
 use super::owners::NamespaceOwners;
-use super::status::{Readiness, Reason, Status};
+use super::status::{Position, Readiness, Reason, Status, position};
 use crate::error::Error;
 use crate::kube_api::failed;
 
@@ -26,6 +26,8 @@ pub(super) struct Calls {
     pub(super) kube: kube::Client,
     pub(super) object: Arc<TenantObject>,
     pub(super) owners: NamespaceOwners,
+    /// Whether the bridge has not seen the object's deletion begin.
+    pub(super) is_deletion_found: bool,
 }
 
 fn core(kind: &str) -> ApiResource {
@@ -73,7 +75,7 @@ impl Calls {
     pub(super) async fn keep(&self, service: &Client) -> Result<(), Error> {
         let Ok(tenant) = self.tenant_to_delete(service).await? else { return Ok(()) };
         let (false, Some(mut spec)) = (is_deleted(&tenant), tenant.spec) else { return Ok(()) };
-        spec.labels.insert(KEPT.to_owned(), self.deletion_began_s().to_string());
+        spec.labels.insert(KEPT.to_owned(), self.object.uid.clone());
         let (request_id, name, expected_revision) = (request_id(), tenant.name, tenant.revision);
         let request = v1::UpdateTenantRequest { request_id, name, spec: Some(spec), expected_revision, ..Default::default() };
         match send!(service, "record that the tenant stays", placement, update_tenant, request) {
@@ -84,13 +86,12 @@ impl Calls {
         Ok(())
     }
 
-    fn deletion_began_s(&self) -> i64 {
-        self.object.deleted.unwrap_or_default().as_second()
-    }
-
     /// The tenant, or why the confirmation does not count. Reads everything again, because the watches may be behind.
     async fn tenant_to_delete(&self, service: &Client) -> Result<Result<v1::Tenant, String>, Error> {
         let (object, name) = (&self.object, self.object.key.name.clone());
+        if object.status.uid.is_none() {
+            return Ok(Err("this object has had no tenant".to_owned()));
+        }
         for (kind, name) in [(core("Namespace"), object.key.namespace.as_str()), (definitions(), definition::NAME)] {
             let found = Api::<DynamicObject>::all_with(self.kube.clone(), &kind).get_opt(name).await;
             let found = found.map_err(|error| failed(&format!("read {} {name}", kind.kind), &error))?.map(|it| it.metadata);
@@ -112,20 +113,18 @@ impl Calls {
         if !is_allowed || !object.has(&tenant) || object.status.uid.as_ref() != Some(&tenant.uid) {
             return Ok(Err("it does not belong to this object".to_owned()));
         }
-        // A restore of the API server can bring back a deletion that was called off, or carried out and undone.
-        let began = self.deletion_began_s();
-        if label_of(&tenant, KEPT).and_then(|text| text.parse::<i64>().ok()).is_some_and(|called_off| called_off >= began) {
-            return Ok(Err("this deletion was called off".to_owned()));
+        if self.is_deletion_found && object.confirms_deletion {
+            let history = send!(service, "read the tenant's events", placement, list_tenant_events, v1::ListTenantEventsRequest { name })?;
+            if let Some(why) = why_outdated(&history, object.status.revision) {
+                return Ok(Err(format!("{why}. To delete it, run `roadstead delete tenant {}`", tenant.name)));
+            }
         }
-        let events =
-            send!(service, "read the tenant's events", placement, list_tenant_events, v1::ListTenantEventsRequest { name })?.events;
-        let is_undone = events.iter().any(|event| event.kind == "undeleted" && event.time.is_some_and(|time| time.seconds > began));
-        Ok(if is_undone { Err("it was undeleted since".to_owned()) } else { Ok(tenant) })
+        Ok(Ok(tenant))
     }
 
     /// A tenant that a restore has undone may still run.
     async fn check_is_gone(&self, service: &Client) -> Result<(), Error> {
-        if self.object.status.uid.is_none() || !self.object.confirms_deletion {
+        if !self.object.confirms_deletion {
             return Ok(());
         }
         let verdict = verdicts(service, vec![self.object.key.name.clone()], Goal::Deleted).await?.pop().unwrap_or_default();
@@ -209,6 +208,20 @@ impl Calls {
     }
 }
 
+/// A restore of the API server can bring back a deletion that was called off, or carried out and undone. The tenant's events after the
+/// revision in the object's status must rule that out. Times cannot, because the service's clock stops during outages.
+fn why_outdated(history: &v1::ListTenantEventsResponse, known: Option<Position>) -> Option<&'static str> {
+    let later = Vec::from_iter(history.events.iter().filter(|event| position(event.revision) > known));
+    let has = |kind| later.iter().any(|event| event.kind == kind);
+    if has("undeleted") {
+        Some("it was undeleted since")
+    } else if has("labelled") {
+        Some("its labels have changed since, which may record that the deletion was called off")
+    } else {
+        (history.truncated && later.len() == history.events.len()).then_some("its events no longer show whether the deletion was undone")
+    }
+}
+
 fn params() -> PatchParams {
     PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() }
 }
@@ -219,4 +232,24 @@ pub(super) async fn verdicts(service: &Client, names: Vec<String>, goal: Goal) -
     let request =
         v1::WaitTenantsRequest { names, goal: goal.into(), timeout: Some(prost_types::Duration::default()), ..Default::default() };
     Ok(send!(service, "ask for verdicts", placement, wait_tenants, request)?.verdicts)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_found_deletion_counts_only_if_the_events_rule_out_that_it_was_undone() {
+        let counts = |kinds: &[&str], truncated, known| {
+            let event = |(index, kind): (u64, &&str)| {
+                let revision = Some(v1::Revision { incarnation: 1, index });
+                v1::TenantEvent { revision, kind: (*kind).to_owned(), ..Default::default() }
+            };
+            let events = (10..).zip(kinds).map(event).collect();
+            why_outdated(&v1::ListTenantEventsResponse { events, truncated }, Some((1, known))).is_none()
+        };
+        assert!(counts(&["undeleted", "labelled", "updated"], true, 11) && counts(&["placed"], false, 9));
+        assert!(!counts(&["placed", "undeleted"], false, 10) && !counts(&["placed", "labelled"], false, 10));
+        assert!(!counts(&["woke", "fell-asleep"], true, 9));
+    }
 }

@@ -6,7 +6,7 @@ use roadstead_wire::tenant_state::{has_desired_state, is_deleted, state_of};
 use super::hostnames::Clashes;
 use super::object::{TAKE_OVER, TenantObject, mark_of, owner_of};
 use super::owners::NamespaceOwners;
-use super::status::{Readiness, Reason, Status};
+use super::status::{Readiness, Reason, Status, position};
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Step {
@@ -98,10 +98,13 @@ impl Facts<'_> {
             return self.show(Reason::NameInUse, why);
         }
         if is_deleted(tenant) {
-            let next = format!("`roadstead undelete {}` brings it back while its volumes are kept", tenant.name);
-            return self.show(Reason::Deleted, format!("the tenant is deleted; {next}"));
+            let next = format!("Unless it was purged, `roadstead undelete {}` brings it back while its volumes are kept", tenant.name);
+            return self.show(Reason::Deleted, format!("the tenant is deleted. {next}"));
         }
         match declared.change(&object.key, Some(tenant)).filter(|_| !self.results.is_accepted) {
+            // The tenant was changed in another way, or by a restore of the service. It needs a new verdict.
+            Some(_) if self.was_ready(tenant) => self.show(Reason::InProgress, "the tenant differs from this spec, and gets it again"),
+            Some(spec) if let Some((reason, why)) = self.why_class_stays(tenant, &spec) => self.show(reason, why),
             Some(spec) => self.change(Step::Update(spec, tenant.revision)),
             None => self.readiness(tenant),
         }
@@ -123,6 +126,20 @@ impl Facts<'_> {
         }
     }
 
+    /// After a restore of the service, an agent keeps a version that the backup lacks, because that version may have converted the data. The
+    /// next change of the class ends this guard, so only a person may make it. A silent agent may have such a guard, unknown to the service.
+    fn why_class_stays(&self, tenant: &v1::Tenant, wanted: &v1::TenantSpec) -> Option<(Reason, String)> {
+        tenant.spec.as_ref().filter(|has| has.class != wanted.class || has.version != wanted.version)?;
+        match &tenant.status.as_ref()?.trouble {
+            Some(trouble) if trouble.cause() == v1::trouble::Cause::UndoneClassChange => {
+                Some((Reason::Refused, format!("{}. Do that with `roadstead apply`: the bridge changes no class until then", trouble.why)))
+            }
+            _ => {
+                self.is_cluster_silent.then(|| (Reason::AgentSilent, "the class changes when the agent of its cluster reports".to_owned()))
+            }
+        }
+    }
+
     fn may_see(&self, tenant: &v1::Tenant) -> bool {
         owner_of(tenant).is_some_and(|owner| self.owners.allows(owner))
     }
@@ -132,14 +149,11 @@ impl Facts<'_> {
         if self.is_cluster_silent {
             return self.show(Reason::AgentSilent, "the agent of the tenant's cluster does not report");
         }
-        let (status, reached) = (&self.object.status, Readiness::reached(state_of(tenant)));
+        let reached = Readiness::reached(state_of(tenant));
         if let Some(why) = self.clashes.shadowed.as_ref().filter(|_| reached.reason.is_ready()) {
             return self.show(Reason::Failed, why);
         }
-        let was_ready = status.observed_generation == self.object.generation
-            && status.uid.as_ref() == Some(&tenant.uid)
-            && status.ready().is_some_and(|ready| ready.reason.is_ready());
-        if has_desired_state(tenant) && (was_ready || !reached.reason.is_ready()) {
+        if has_desired_state(tenant) && (self.was_ready(tenant) || !reached.reason.is_ready()) {
             let is_misplaced = tenant.status.as_ref().is_some_and(|status| status.misplaced);
             let remark = if is_misplaced { ". Its cluster does not meet its constraints: an operator must move it" } else { "" };
             return self.show(reached.reason, reached.message + remark);
@@ -147,8 +161,15 @@ impl Facts<'_> {
         self.ask(Step::Judge)
     }
 
+    fn was_ready(&self, tenant: &v1::Tenant) -> bool {
+        let status = &self.object.status;
+        status.observed_generation == self.object.generation
+            && status.uid.as_ref() == Some(&tenant.uid)
+            && status.ready().is_some_and(|ready| ready.reason.is_ready())
+    }
+
     fn change(&self, step: Step) -> Option<Step> {
-        self.clashes.taken.as_ref().map_or_else(|| self.ask(step), |why| self.show(Reason::Refused, why))
+        self.clashes.taken.as_ref().map_or_else(|| self.ask(step), |taken| self.show(taken.reason, &taken.message))
     }
 
     /// A call to the service, unless its answer is known.
@@ -159,7 +180,8 @@ impl Facts<'_> {
     fn show(&self, reason: Reason, message: impl AsRef<str>) -> Option<Step> {
         let (object, own) = (self.object, self.tenant.filter(|tenant| self.may_see(tenant) && self.object.has(tenant)));
         let status = object.status.next(object.generation, &Readiness::new(reason, message), own, self.now);
-        (status != object.status).then_some(Step::WriteStatus(status))
+        let revision = own.filter(|_| object.deleted.is_none()).and_then(|tenant| position(tenant.revision)).or(status.revision);
+        (status != object.status).then_some(Step::WriteStatus(Status { revision, ..status }))
     }
 }
 
@@ -292,7 +314,7 @@ mod tests {
     #[test]
     fn a_clash_of_hostnames_refuses_a_change_or_ends_readiness() {
         let mut case = Case { tenant: None, ..Case::new() };
-        case.clashes.taken = Some("taken".to_owned());
+        case.clashes.taken = Some(Readiness::new(Reason::Refused, "taken"));
         assert_eq!(case.write(), Reason::Refused);
         let mut case = Case::ready();
         case.clashes.shadowed = Some("shadowed".to_owned());
@@ -303,6 +325,8 @@ mod tests {
     fn an_object_keeps_its_tenant_if_a_restore_brings_an_earlier_mark_back() {
         let mut case = Case::ready();
         case.spec().labels.insert(MARK.to_owned(), "other".to_owned());
+        let Some(Step::WriteStatus(status)) = case.step() else { panic!("the object stays ready: {:?}", case.step()) };
+        case.object.status = status;
         assert!(matches!(case.step(), Some(Step::Update(spec, _)) if spec.labels[MARK] == "team"));
     }
 
@@ -312,6 +336,37 @@ mod tests {
         assert!(case.object.has(case.tenant.as_ref().unwrap()));
         case.spec().owner = "globex".to_owned();
         assert!(!case.object.has(case.tenant.as_ref().unwrap()));
+    }
+
+    #[test]
+    fn the_status_has_the_revision_of_its_last_change_before_the_deletion() {
+        let mut case = Case::ready();
+        let mut write_at = |index, reason, deleted: Option<_>| {
+            case.tenant.as_mut().unwrap().revision = Some(v1::Revision { incarnation: 1, index });
+            (case.object.deleted, case.object.confirms_deletion) = (deleted, deleted.is_some());
+            case.status().set_phase(v1::Phase::Placed);
+            case.results.answer = Some(Readiness::new(reason, ""));
+            if let Some(Step::WriteStatus(status)) = case.step() {
+                case.object.status = status;
+            }
+            case.object.status.revision
+        };
+        assert_eq!([write_at(5, Reason::InProgress, None), write_at(6, Reason::InProgress, None)], [Some((1, 5)); 2]);
+        assert_eq!(write_at(7, Reason::Refused, Some(k8s_openapi::jiff::Timestamp::UNIX_EPOCH)), Some((1, 5)));
+    }
+
+    #[test]
+    fn no_class_is_changed_while_a_restore_may_have_undone_a_later_version() {
+        let mut case = Case::new();
+        case.spec().class = "earlier".to_owned();
+        assert!(matches!(case.step(), Some(Step::Update(..))));
+        case.is_cluster_silent = true;
+        assert_eq!(case.write(), Reason::AgentSilent);
+        case.is_cluster_silent = false;
+        case.status().trouble = Some(v1::Trouble { cause: v1::trouble::Cause::UndoneClassChange.into(), ..Default::default() });
+        assert_eq!(case.write(), Reason::Refused);
+        (case.spec().class, case.spec().priority) = ("shop".to_owned(), 3);
+        assert!(matches!(case.step(), Some(Step::Update(spec, _)) if spec.version == "1.0.0"));
     }
 
     #[test]

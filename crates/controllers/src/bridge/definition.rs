@@ -60,6 +60,7 @@ fn status() -> Value {
     json!({"type": "object", "default": {"observedGeneration": -1}, "properties": {
         "observedGeneration": number,
         "uid": described("UID of the tenant in the placement service."),
+        "revision": {"type": "array", "items": number, "description": "Incarnation and log index of the tenant when the status last changed."},
         "class": described("Class and version that the tenant has now."),
         "cluster": described("Cluster in which the tenant runs."),
         "conditions": {"type": "array", "items": {"type": "object", "properties": condition}},

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use roadstead_api::v1;
 
 use super::object::Key;
+use super::status::Readiness;
 
 /// Something that lists hostnames.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -54,7 +55,7 @@ pub(super) fn hostnames_of(tenant: Option<&v1::Tenant>) -> &[String] {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Clashes {
     /// Why the tenant may not get a hostname that it lacks.
-    pub(super) taken: Option<String>,
+    pub(super) taken: Option<Readiness>,
     /// Why a hostname that the tenant has does not lead to it.
     pub(super) shadowed: Option<String>,
 }

@@ -17,6 +17,7 @@ use super::hostnames::{Clashes, Index, Lister, hostnames_of};
 use super::object::{Key, TenantObject, mark_of, owner_of};
 use super::owners::NamespaceOwners;
 use super::queues::Queue;
+use super::status::{Readiness, Reason, position};
 use super::watches::Input;
 
 /// An object, and the progress of its present request.
@@ -24,6 +25,8 @@ pub(super) struct Entry {
     pub(super) object: Arc<TenantObject>,
     /// Whether the API server no longer has the object. Its deletion came before the bridge could add the finalizer.
     pub(super) is_gone: bool,
+    /// Whether the bridge has found the object's deletion in a listing, and has not seen it begin. It may come from a restore of the API server.
+    pub(super) is_deletion_found: bool,
     pub(super) results: Results,
     /// When `results` were last forgotten. The result of a call from before that time is outdated.
     pub(super) since: Instant,
@@ -34,10 +37,11 @@ pub(super) struct Entry {
 }
 
 impl Entry {
-    fn new(object: Arc<TenantObject>) -> Self {
+    fn new(object: Arc<TenantObject>, is_deletion_found: bool) -> Self {
         Self {
             object,
             is_gone: false,
+            is_deletion_found,
             results: Results::default(),
             since: Instant::now(),
             answer_ends: None,
@@ -84,40 +88,51 @@ impl Known {
         self.entries.get(&earlier.key).is_some_and(|entry| entry.object.asks_for_same(earlier))
     }
 
-    /// Compares an object's hostnames with those of its owner's other tenants and objects. Two objects that ask for the same new hostname
-    /// refuse each other. So the order of their arrival does not matter, and neither does a change that the watch has not reported yet.
+    /// Compares an object's hostnames with those of other tenants and objects. `tenant` is the tenant with the object's name.
     pub(super) fn clashes(&self, object: &TenantObject, tenant: Option<&v1::Tenant>, owners: &[NamespaceOwners]) -> Clashes {
-        let epoch_of = |tenant: &v1::Tenant| tenant.status.as_ref()?.binding.as_ref()?.epoch.map(|it| (it.incarnation, it.index));
+        let epoch_of = |tenant: &v1::Tenant| position(tenant.status.as_ref()?.binding.as_ref()?.epoch);
         let (mut clashes, own_epoch) = (Clashes::default(), tenant.and_then(epoch_of));
-        let rival = |lister: &Lister, hostname: &String| match lister {
-            Lister::Tenant(name) if *name != object.key.name => {
-                self.tenant(name).filter(|other| owner_of(other) == object.owner() && !self.gives_up(other, hostname))
-            }
-            Lister::Tenant(_) | Lister::Object(_) => None,
-        };
-        let contends = |key: &Key| {
-            let (owner, allowed) = (self.entries[key].object.owner(), NamespaceOwners::of(&key.namespace, owners));
-            key.name != object.key.name && owner == object.owner() && owner.is_some_and(|owner| allowed.allows(owner))
-        };
+        let sibling = |name: &String| self.tenant(name).filter(|other| other.name != object.key.name && owner_of(other) == object.owner());
         for hostname in object.hostnames() {
+            let refusal = |who: String| {
+                let next = "Remove it from one of the two. A tenant cannot be renamed: a new name is a new, empty tenant";
+                Readiness::new(Reason::Refused, format!("{who} the hostname {hostname}. {next}"))
+            };
             let mut listers = self.hostnames.listers(hostname);
             if hostnames_of(tenant).contains(hostname) {
-                let is_newer = |other: &v1::Tenant| own_epoch.is_some() && epoch_of(other) >= own_epoch;
-                let Some(other) = listers.filter_map(|lister| rival(lister, hostname)).find(is_newer) else { continue };
-                clashes.shadowed =
-                    Some(format!("the hostname {hostname} leads to the tenant {}: remove it from one of the two", other.name));
-            } else if let Some(who) = listers.find_map(|lister| match lister {
-                Lister::Tenant(_) => rival(lister, hostname).map(|other| format!("the tenant {} has", other.name)),
-                Lister::Object(key) => contends(key).then(|| format!("the object {}/{} also asks for", key.namespace, key.name)),
-            }) {
-                let next = "Remove it from one of the two. A tenant cannot be renamed: a new name is a new, empty tenant";
-                clashes.taken = Some(format!("{who} the hostname {hostname}. {next}"));
+                let others = listers.map_while(|lister| if let Lister::Tenant(name) = lister { Some(name) } else { None });
+                let is_newer = |other: &v1::Tenant| own_epoch.is_some() && epoch_of(other) >= own_epoch && !self.gives_up(other, hostname);
+                let newer = others.filter_map(sibling).find(is_newer).map(|other| other.name);
+                let why = newer.map(|other| format!("the hostname {hostname} leads to the tenant {other}: remove it from one of the two"));
+                clashes.shadowed = clashes.shadowed.or(why);
+                continue;
             }
+            let taken = listers.find_map(|lister| match lister {
+                Lister::Object(key) => self.contender(object, key, owners).map(refusal),
+                Lister::Tenant(name) if !self.gives_up(&sibling(name)?, hostname) => Some(refusal(format!("the tenant {name} has"))),
+                // The service may refuse the other object's change. Only existing tenants cannot wait, because they may exchange hostnames.
+                Lister::Tenant(name) => tenant
+                    .is_none()
+                    .then(|| Readiness::new(Reason::InProgress, format!("the tenant {name} has not given up the hostname {hostname} yet"))),
+            });
+            clashes.taken = clashes.taken.or(taken);
         }
         clashes
     }
 
-    /// Whether a tenant's object no longer lists a hostname. Otherwise two tenants could never exchange their hostnames.
+    /// Names another object that keeps `object` from getting a hostname that both list. Two objects of one owner refuse each other. So the
+    /// order of their arrival does not matter, and neither does a change that the watch has not reported yet.
+    fn contender(&self, object: &TenantObject, key: &Key, owners: &[NamespaceOwners]) -> Option<String> {
+        let other = &self.entries[key].object;
+        let owner = other.owner().filter(|it| key.name != object.key.name && NamespaceOwners::of(&key.namespace, owners).allows(it))?;
+        if object.owner() == Some(owner) {
+            return Some(format!("the object {}/{} also asks for", key.namespace, key.name));
+        }
+        // The service does not know the hostnames of a tenant that a restore has made an orphan.
+        (other.status.uid.is_some() && !self.tenants.contains_key(&key.name)).then(|| "a missing tenant of another owner has".to_owned())
+    }
+
+    /// Whether a tenant's object no longer lists a hostname.
     fn gives_up(&self, tenant: &v1::Tenant, hostname: &String) -> bool {
         let entry = mark_of(tenant).and_then(|it| self.entries.get(&Key { name: tenant.name.clone(), namespace: it.to_owned() }));
         let declared =
@@ -207,10 +222,13 @@ impl Known {
         let (key, object) = (object.key.clone(), Arc::new(object));
         self.unlisted.iter_mut().for_each(|unlisted| _ = unlisted.remove(&key));
         self.changed.push(&key);
+        let is_listing = self.is_listing();
         match self.entries.get_mut(&key) {
             Some(entry) if entry.object.asks_for_same(&object) => entry.object = object,
-            Some(_) | None => {
-                let before = self.entries.insert(key.clone(), Entry::new(Arc::clone(&object)));
+            before => {
+                let was_found = before.is_some_and(|entry| entry.is_deletion_found && entry.object.uid == object.uid);
+                let entry = Entry::new(Arc::clone(&object), object.deleted.is_some() && (is_listing || was_found));
+                let before = self.entries.insert(key.clone(), entry);
                 self.relist(&key, before, object.hostnames());
             }
         }
@@ -254,7 +272,7 @@ mod tests {
     /// Whether a hostname is taken, and whether one is shadowed.
     fn clashes(known: &Known, name: &str) -> (bool, bool) {
         let object = &known.entries[&Key { name: name.to_owned(), namespace: "team".to_owned() }].object;
-        let found = known.clashes(object, known.tenant(name).as_ref(), &["team=acme".parse().unwrap()]);
+        let found = known.clashes(object, known.tenant(name).as_ref(), &["team=acme", "other=globex"].map(|text| text.parse().unwrap()));
         (found.taken.is_some(), found.shadowed.is_some())
     }
 
@@ -274,13 +292,27 @@ mod tests {
     }
 
     #[test]
-    fn a_tenant_keeps_its_hostname_unless_its_object_gives_it_up() {
+    fn only_an_existing_tenant_gets_a_hostname_that_another_is_about_to_give_up() {
         let mut known = Known::new();
         put_tenant(&mut known, "old", "acme", 1);
         put_object(&mut known, "team", "copy", "a.example");
         assert_eq!(clashes(&known, "copy"), (true, false));
         put_object(&mut known, "team", "old", "b.example");
+        assert_eq!(clashes(&known, "copy"), (true, false), "a new tenant does not wait");
+        known.take_fleet_event(true, Some(Object::Tenant(v1::Tenant { name: "copy".to_owned(), ..Default::default() })));
         assert_eq!(clashes(&known, "copy"), (false, false));
+    }
+
+    #[test]
+    fn the_object_of_a_missing_tenant_keeps_its_hostname_from_other_owners() {
+        let mut known = Known::new();
+        put_object(&mut known, "team", "new", "a.example");
+        for (status, is_taken) in [(json!({}), false), (json!({"uid": "1"}), true)] {
+            let spec = json!({"owner": "globex", "class": "shop", "hostnames": ["a.example"]});
+            let object = json!({"metadata": {"name": "orphan", "namespace": "other"}, "spec": spec, "status": status});
+            known.put(TenantObject::read(serde_json::from_value(object).unwrap()));
+            assert_eq!(clashes(&known, "new"), (is_taken, false));
+        }
     }
 
     #[test]

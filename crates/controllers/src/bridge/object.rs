@@ -2,6 +2,7 @@
 //!
 //! The spec is that of a tenant's document, with the tenant's labels in `spec.labels`: the object's own labels belong to Kubernetes.
 
+use std::fmt::Write;
 use std::path::Path;
 
 use k8s_openapi::jiff::Timestamp;
@@ -13,14 +14,14 @@ use roadstead_documents::document::{API_VERSION, Document, Kind, Spec};
 use roadstead_documents::files::load_text;
 use roadstead_documents::object::Object;
 use roadstead_documents::tenant::TenantSpec;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use super::status::Status;
 
 /// The label of a tenant that names the namespace of its object.
 pub(super) const MARK: &str = "roadstead.dev/bridge";
-/// The label of a tenant whose deletion was called off. Its value is the start of that deletion, in seconds since 1970. A restore of the API
-/// server can bring the confirmed deletion back, so only the service can remember this.
+/// The label of a tenant whose deletion was called off, with the object's UID. Only the event that setting it causes matters: a restore of
+/// the API server can bring the confirmed deletion back, and anyone who changes the tenant may remove the label.
 pub(super) const KEPT: &str = "roadstead.dev/kept";
 /// The annotation with which an object asks for an existing tenant. Its value is the tenant's UID, or [`FIRST`].
 pub(super) const TAKE_OVER: &str = "roadstead.dev/take-over";
@@ -151,7 +152,7 @@ impl Declared {
         let (labels, has_desired) = (spec.remove("labels"), spec.contains_key("desired"));
         (document["apiVersion"], document["kind"]) = (json!(API_VERSION), json!(Kind::Tenant.name()));
         document["metadata"] = labels.map_or_else(|| json!({"name": name}), |labels| json!({"name": name, "labels": labels}));
-        let mut loaded = load_text("", Path::new(""), document.to_string().as_bytes(), |_| Ok(())).map_err(|bad| {
+        let mut loaded = load_text("", Path::new(""), as_yaml(&document).as_bytes(), |_| Ok(())).map_err(|bad| {
             let problems = bad.0.iter().take(MAX_PROBLEMS).map(|it| match it.field.replace("metadata.labels", "spec.labels") {
                 field if field.is_empty() => it.message.clone(),
                 field => format!("{field}: {}", it.message),
@@ -170,10 +171,11 @@ impl Declared {
         if let Some(stored) = stored {
             spec.desired = if self.has_desired { spec.desired } else { stored.desired };
             spec.labels = spec.labels.or(stored.labels);
+            if has_same_entries(&spec.values, &stored.values) {
+                spec.values = stored.values;
+            }
         }
-        let labels = spec.labels.get_or_insert_default();
-        labels.insert(MARK.to_owned(), key.namespace.clone());
-        labels.extend(current.and_then(|tenant| label_of(tenant, KEPT)).map(|since| (KEPT.to_owned(), since.to_owned())));
+        spec.labels.get_or_insert_default().insert(MARK.to_owned(), key.namespace.clone());
         let document = Document { name: key.name.clone(), spec: Spec::Tenant(Box::new(spec)) };
         let change = Change::between(&document, current.map(|tenant| Object::Tenant(Box::new(tenant.clone()))));
         match (change.difference(), change.desired) {
@@ -183,14 +185,41 @@ impl Declared {
     }
 }
 
+/// JSON that is also YAML, which allows some characters only as escapes, and takes others for line breaks.
+fn as_yaml(document: &Value) -> String {
+    let needs_escape = |letter| matches!(letter, '\u{7f}'..='\u{9f}' | '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}');
+    document.to_string().chars().fold(String::new(), |mut text, letter| {
+        if needs_escape(letter) {
+            write!(text, "\\u{:04x}", u32::from(letter)).expect("a string takes any text");
+        } else {
+            text.push(letter);
+        }
+        text
+    })
+}
+
+/// Whether Kubernetes may have made `declared` of `stored`: it writes 1.0 as 1 and rounds huge integers, and `kubectl apply` drops nulls.
+/// A template may render such values differently, so sending them would restart the pods of a tenant that is taken over.
+fn is_same_value(declared: &Value, stored: &Value) -> bool {
+    match (declared, stored) {
+        (Value::Object(declared), Value::Object(stored)) => has_same_entries(declared, stored),
+        (Value::Array(declared), Value::Array(stored)) => {
+            declared.len() == stored.len() && declared.iter().zip(stored).all(|(declared, stored)| is_same_value(declared, stored))
+        }
+        (Value::Number(declared), Value::Number(stored)) if !stored.is_i64() => declared.as_f64() == stored.as_f64(),
+        _ => declared == stored,
+    }
+}
+
+fn has_same_entries(declared: &Map<String, Value>, stored: &Map<String, Value>) -> bool {
+    declared.keys().all(|key| stored.contains_key(key))
+        && stored.iter().all(|(key, stored)| is_same_value(declared.get(key).unwrap_or(&Value::Null), stored))
+}
+
 /// The namespace that manages a tenant.
 #[must_use]
 pub fn mark_of(tenant: &v1::Tenant) -> Option<&str> {
-    label_of(tenant, MARK)
-}
-
-pub(super) fn label_of<'a>(tenant: &'a v1::Tenant, key: &str) -> Option<&'a str> {
-    tenant.spec.as_ref()?.labels.get(key).map(String::as_str)
+    tenant.spec.as_ref()?.labels.get(MARK).map(String::as_str)
 }
 
 pub(super) fn owner_of(tenant: &v1::Tenant) -> Option<&str> {
@@ -262,10 +291,33 @@ mod tests {
     }
 
     #[test]
+    fn values_that_only_kubernetes_has_changed_are_not_sent() {
+        let values = json!({"ratio": 1.0, "id": u64::MAX, "list": [{"unset": null}], "count": 9_007_199_254_740_993_i64});
+        let spec = json!({"owner": "acme", "class": "shop@1", "values": values});
+        let mut stored = v1::TenantSpec::from(&serde_json::from_value::<TenantSpec>(spec.clone()).unwrap());
+        stored.labels.insert(MARK.to_owned(), "shops".to_owned());
+        let tenant = v1::Tenant { name: "anvils".to_owned(), spec: Some(stored), ..Default::default() };
+        for (key, value, is_sent) in [
+            ("ratio", json!(1), false),
+            ("id", json!(1.844_674_407_370_955_2e19), false),
+            ("list", json!([{}]), false),
+            ("ratio", json!(2), true),
+            ("list", json!([]), true),
+            ("count", json!(9_007_199_254_740_992_i64), true),
+            ("new", json!(null), true),
+        ] {
+            let mut spec = spec.clone();
+            spec["values"][key] = value;
+            let object = read(json!({"metadata": {"name": "anvils", "namespace": "shops"}, "spec": spec}));
+            assert_eq!(object.declared.unwrap().change(&object.key, Some(&tenant)).is_some(), is_sent, "{spec}");
+        }
+    }
+
+    #[test]
     fn an_exported_tenant_gets_only_the_mark() {
         let spec: TenantSpec = serde_json::from_value(json!({
             "owner": "acme", "class": "shop@1.0.0", "namespace": "adopted", "desired": "Hibernated", "hostnames": ["a.example"],
-            "values": {"text": "yes\n\u{e4}\u{1f600}", "number": 1.5, "nothing": null}, "volumes": {"data": "5Gi"}, "priority": 3,
+            "values": {"text": "yes\n\u{e4}\u{1f600}\u{7f}\u{85}\u{2028}", "number": 1.5, "nothing": null}, "volumes": {"data": "5Gi"}, "priority": 3,
             "deletionProtection": true, "denyEgress": true, "sleep": {"after": "never"}, "constraints": {"regions": ["eu"]},
         }))
         .unwrap();

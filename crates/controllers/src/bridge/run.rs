@@ -162,7 +162,8 @@ impl Bridge {
                 if let Lane::Service = lane {
                     self.work.changing.insert(key.clone(), (Arc::clone(&object), wanted));
                 }
-                let calls = Calls { kube: self.kube.clone(), object, owners };
+                let calls =
+                    Calls { kube: self.kube.clone(), object, owners, is_deletion_found: self.known.entries[&key].is_deletion_found };
                 self.work.calls.spawn(carry_out(calls, self.client.clone(), step, Instant::now(), withdrawn));
                 self.work.busy.insert(key);
             }

@@ -7,6 +7,13 @@ use serde::{Deserialize, Serialize};
 const MAX_MESSAGE_CHARS: usize = 1000;
 const READY: &str = "Ready";
 
+/// A revision of the service that can be compared: the incarnation, and the index in the log.
+pub(super) type Position = (u32, u64);
+
+pub(super) fn position(revision: Option<v1::Revision>) -> Option<Position> {
+    revision.map(|revision| (revision.incarnation, revision.index))
+}
+
 /// The reason in the conditions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Reason {
@@ -103,6 +110,8 @@ pub(super) struct Status {
     pub(super) observed_generation: i64,
     /// The UID of the object's tenant. It stays when the tenant is gone, so that no empty tenant takes its place.
     pub(super) uid: Option<String>,
+    /// The tenant's revision when the status last changed, before any deletion of the object. The object does not know of later events.
+    pub(super) revision: Option<Position>,
     pub(super) class: Option<String>,
     pub(super) cluster: Option<String>,
     pub(super) conditions: Vec<Condition>,
@@ -130,6 +139,7 @@ impl Status {
         Self {
             observed_generation: generation,
             uid: tenant.map(|tenant| tenant.uid.clone()).or_else(|| self.uid.clone()),
+            revision: self.revision,
             class: tenant.and_then(|tenant| tenant.spec.as_ref()).map(|spec| format!("{}@{}", spec.class, spec.version)),
             cluster: tenant.and_then(|tenant| Some(tenant.status.as_ref()?.binding.as_ref()?.cluster.clone())),
             conditions: std::iter::once(condition(READY, ready)).chain(is_stalled.then(|| condition("Stalled", "True"))).collect(),
