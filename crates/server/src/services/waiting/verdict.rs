@@ -184,8 +184,11 @@ impl Seen<'_> {
         let status = self.status();
         let trouble = status.trouble.as_ref().filter(|_| !has_desired_state(self.tenant) && proof.has_fresh_trouble(now))?;
         let reason = match (trouble.kind(), trouble.cause()) {
-            // A move may bring old volumes back.
-            (Kind::VolumeLost, _) => status.r#move.is_none().then_some(Reason::VolumeLost)?,
+            // A move may bring old volumes back, unless it has already started the tenant in its target.
+            (Kind::VolumeLost, _) => {
+                let has_arrived = |it: &v1::TenantMove| matches!(it.stage(), v1::MigrationStage::Soak | v1::MigrationStage::Cleanup);
+                status.r#move.as_ref().is_none_or(has_arrived).then_some(Reason::VolumeLost)?
+            }
             // Until the objects are up to date, the trouble is that of the old pods.
             (Kind::Blocked, Cause::NotReadyInTime) => (proof.answer() == Some(&Answer::Same)).then_some(Reason::NotReady)?,
             (Kind::Blocked | Kind::SecretLost, _) => Reason::Blocked,
@@ -250,6 +253,16 @@ mod tests {
         };
         let states = [TenantState::Stopping, TenantState::Hibernated, TenantState::Asleep];
         assert_eq!(states.map(in_state), [Reason::InProgress, Reason::Unspecified, Reason::Unspecified]);
+    }
+
+    #[test]
+    fn a_lost_volume_is_a_failure_unless_a_move_has_yet_to_start_the_tenant() {
+        let in_stage = |stage: v1::MigrationStage| {
+            let mut tenant = tenant(v1::Phase::Placed, Some((Kind::VolumeLost, Cause::Unspecified)));
+            tenant.status.get_or_insert_default().r#move = Some(v1::TenantMove { stage: stage.into(), ..Default::default() });
+            reasons(&tenant, Goal::Unspecified, Answer::Same, &[])[1]
+        };
+        assert_eq!([v1::MigrationStage::Activate, v1::MigrationStage::Soak].map(in_stage), [Reason::InProgress, Reason::VolumeLost]);
     }
 
     #[test]
