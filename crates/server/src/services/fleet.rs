@@ -267,7 +267,9 @@ impl FleetService for Fleet {
         let wire = |found: &Arc<roadstead_core::model::ClassVersion>| {
             if is_client {
                 let (name, version, values_schema_json) = (found.name.to_string(), found.version.clone(), found.values_schema.clone());
-                return v1::Class { name, version, values_schema_json, ..Default::default() };
+                // A client may delete tenants, so it must know how long their volumes stay.
+                let retain = Some(wire_duration(found.retain));
+                return v1::Class { name, version, values_schema_json, retain, ..Default::default() };
             }
             let tenants = class::tenants_in(&state, found);
             v1::Class { stocks: wire_stocks(&stocks, found), ..class::wire_without_template(found, tenants) }

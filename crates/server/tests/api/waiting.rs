@@ -169,8 +169,9 @@ async fn a_placement_without_a_version_gets_no_version_that_an_unfinished_roll_o
     let mut fleet = Fleet::new(world.connect("client", "shop", &["acme"]).await);
     let first = fleet.list_classes(v1::ListClassesRequest::default()).await.unwrap().into_inner().classes.remove(0);
     assert_eq!(serde_json::from_str::<serde_json::Value>(&first.values_schema_json).unwrap(), SCHEMA.parse::<serde_json::Value>().unwrap());
+    assert!(first.retain.is_some());
     assert_eq!(
-        v1::Class { values_schema_json: String::new(), ..first },
+        v1::Class { values_schema_json: String::new(), retain: None, ..first },
         v1::Class { name: "shop".into(), version: "1.0.0".into(), ..Default::default() }
     );
 }
