@@ -70,13 +70,9 @@ impl Issuers {
 
     /// The session of a JWT that is a bearer token. It ends when the JWT expires.
     pub(crate) async fn session(&self, text: &str, rate: NonZeroU32) -> Result<Arc<Session>, ApiError> {
-        let digest = token_digest(text);
-        let known = self.sessions().get(&digest).filter(|session| !session.has_expired()).cloned();
-        if let Some(session) = known {
-            return Ok(session);
-        }
+        // Each call is checked, because the issuer may have withdrawn the key.
         let (caller, rest) = self.program(text).await?;
-        let mut sessions = self.sessions();
+        let (digest, mut sessions) = (token_digest(text), self.sessions());
         if let Some(session) = sessions.get(&digest).filter(|session| !session.has_expired()) {
             return Ok(Arc::clone(session));
         }
