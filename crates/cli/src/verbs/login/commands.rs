@@ -74,6 +74,11 @@ impl Login {
             let failure = Failure::new(Exit::Conflict, format!("the context `{name}` has a certificate that is no login"));
             return Err(failure.hint("add --context with another name"));
         }
+        // A job must not wait for a person.
+        if earlier.as_ref().is_some_and(|record| record.is_program) && self.portal.is_none() && self.jwt_file.is_none() {
+            let failure = Failure::usage(format!("the context `{name}` belongs to a program"));
+            return Err(failure.hint("add --jwt-file with a new JWT").hint(format!("to log in as a person: roadstead login {url}")));
+        }
         let ca = self.portal_ca.as_ref().map(std::path::absolute).transpose()?;
         let portal = Portal { ca: ca.or_else(|| known.filter(|portal| portal.url == url)?.ca.clone()), url };
 
@@ -88,7 +93,7 @@ impl Login {
         };
         let late = |_| Failure::failed(format!("the login was not completed within {} minutes", LOGIN_TIMEOUT.as_secs() / 60));
         let granted = tokio::time::timeout(LOGIN_TIMEOUT, logging_in).await.map_err(late)??;
-        let context = folder.save(portal, granted, &key.serialize_pem())?;
+        let context = folder.save(portal, granted, &key.serialize_pem(), self.jwt_file.is_some())?;
         let identity = Identity::of(&context)?;
         // Another command may have changed the file while this command waited.
         let mut config = Config::load(&path)?;
@@ -96,7 +101,7 @@ impl Login {
         config.current_context = Some(name.clone());
         config.save(&path)?;
         print_line!("logged in as {} ({}) until {}; current context: `{name}`", identity.name, rights(&identity), identity.expires);
-        if let Some(Record { portal, secret: Some(secret) }) = earlier
+        if let Some(Record { portal, secret: Some(secret), .. }) = earlier
             && let Err(failure) = end(&portal, &secret).await
         {
             print_note!("note: the previous login of this context stays valid until it expires: {}", failure.message);
@@ -141,7 +146,7 @@ impl Logout {
         let context = config.context(self.context.as_deref(), &path)?;
         let name = self.context.or(config.current_context).unwrap_or_default();
         let saved = Folder::of(&path, &name).ok().and_then(|folder| Some((folder.record()?, folder)));
-        let Some((Record { portal, secret }, folder)) = saved.filter(|(_, folder)| folder.serves(&context)) else {
+        let Some((Record { portal, secret, .. }, folder)) = saved.filter(|(_, folder)| folder.serves(&context)) else {
             let failure = Failure::usage(format!("the context `{name}` has a certificate that is no login"));
             return Err(failure.hint("`roadstead config delete-context` removes a context, and `roadstead pki revoke` ends a certificate"));
         };

@@ -20,6 +20,9 @@ pub(super) struct Record {
     pub(super) portal: Portal,
     /// The secret of the login's token; `None` after a logout.
     pub(super) secret: Option<String>,
+    /// Whether a JWT has proven the login.
+    #[serde(default)]
+    pub(super) is_program: bool,
 }
 
 /// The folder of one context's login.
@@ -49,11 +52,11 @@ impl Folder {
         serde_json::from_slice(&std::fs::read(self.0.join(RECORD)).ok()?).ok()
     }
 
-    pub(super) fn save(&self, portal: Portal, granted: Granted, key: &str) -> Result<Context, Failure> {
+    pub(super) fn save(&self, portal: Portal, granted: Granted, key: &str, is_program: bool) -> Result<Context, Failure> {
         let created = DirBuilder::new().recursive(true).mode(0o700).create(&self.0);
         created.map_err(|error| Failure::failed(format!("cannot create {}: {error}", self.0.display())))?;
         let context = self.context(granted.servers);
-        self.write_record(&Record { portal, secret: Some(granted.secret) })?;
+        self.write_record(&Record { portal, secret: Some(granted.secret), is_program })?;
         for (file, text) in
             [(&context.ca, granted.authorities.as_str()), (&context.key, key), (&context.cert, granted.certificate.as_str())]
         {
@@ -68,7 +71,7 @@ impl Folder {
         for file in [key, cert].iter().filter(|file| file.exists()) {
             std::fs::remove_file(file).map_err(|error| Failure::failed(format!("cannot delete {}: {error}", file.display())))?;
         }
-        self.write_record(&Record { portal, secret: None })
+        self.write_record(&Record { portal, secret: None, is_program: false })
     }
 
     fn write_record(&self, record: &Record) -> Result<(), Failure> {
