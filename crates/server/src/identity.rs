@@ -15,7 +15,8 @@ pub struct ConnectionInfo {
     pub remote: SocketAddr,
     /// When the certificate expires, in seconds since 1970.
     pub not_after_unix_s: i64,
-    /// Identifies the certificate in lists of revoked certificates.
+    /// Identifies the certificate in lists of revoked certificates. No list names a certificate that a portal signs for its own calls, so
+    /// the portal's issuer stands for such a certificate.
     pub certificate: Option<Digest>,
 }
 

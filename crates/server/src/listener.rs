@@ -314,7 +314,8 @@ impl Handshakes {
             newest.check(&chain).map_err(io::Error::other)?;
         }
         let ended = Box::pin(end.cancelled_owned());
-        let info = ConnectionInfo { caller, remote, not_after_unix_s, certificate: chain.first().and_then(id_of) };
+        let revocable = if caller.as_ref().is_ok_and(|caller| caller.through_portal) { chain.get(1) } else { chain.first() };
+        let info = ConnectionInfo { caller, remote, not_after_unix_s, certificate: revocable.and_then(id_of) };
         Ok(Connection { stream, info, ended, yielded: false, _guard: guard })
     }
 

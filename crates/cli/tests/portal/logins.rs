@@ -7,6 +7,8 @@ use axum::Router;
 use axum::routing::{get, post};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use rcgen::{KeyPair, PKCS_ED25519, SigningKey};
+use roadstead_api::v1;
+use roadstead_client::send;
 use roadstead_server::config::free_loopback_address;
 use serde_json::json;
 
@@ -81,7 +83,7 @@ async fn a_second_login_in_a_browser_ends_the_first() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whoami_fails_once_the_issuer_of_its_login_is_revoked() {
+async fn a_login_ends_when_the_issuer_of_its_portal_is_revoked() {
     let mut world = World::start(1).await;
     let (portal, url) = start_portal(&world).await;
     let folder = world.trial.folder.clone();
@@ -93,6 +95,14 @@ async fn whoami_fails_once_the_issuer_of_its_login_is_revoked() {
         let (code, said) = run(line);
         assert_eq!(code, Some(0), "{said}");
     }
+    let (code, said) = run("login");
+    assert!(code == Some(2) && said.contains("add --jwt-file"), "a job would wait for a person: {code:?}: {said}");
+    let admin = world.admin.clone();
+    let has_login = async || {
+        let listed = send!(admin, "list tokens", token, list_tokens, v1::ListTokensRequest::default()).expect("tokens");
+        listed.tokens.iter().any(|token| token.name.starts_with("login-"))
+    };
+    assert!(has_login().await);
     world.trial.pki.revoke("issuer-portal").expect("revoked");
     let begun = Instant::now();
     while run("get tenants --timeout 3s").0 == Some(0) {
@@ -100,6 +110,10 @@ async fn whoami_fails_once_the_issuer_of_its_login_is_revoked() {
     }
     let (code, said) = run("whoami");
     assert!(code == Some(5) && said.contains("`roadstead login` logs in again"), "{code:?}: {said}");
+    // Otherwise a browser could go on with its cookie at a portal with a new issuer.
+    while has_login().await {
+        assert!(begun.elapsed() < HUNG_AFTER, "the login's token is not revoked");
+    }
     drop(portal);
     world.stop().await;
 }
