@@ -6,8 +6,8 @@ use super::decide::Step;
 use super::object::Key;
 
 /// Changes that are sent at a time. The service writes simultaneous changes to its log together.
-const MAX_CHANGES: usize = 64;
-/// Writes to the API server at a time, while no change is being sent.
+const MAX_CHANGES: usize = 256;
+/// Writes to the API server at a time: few, so that the objects' authors are not slowed.
 const MAX_WRITES: usize = 4;
 
 /// Keys in the order of their arrival, each at most once.
@@ -61,13 +61,7 @@ pub(super) struct Queues {
 
 impl Queues {
     fn has_room(&self, lane: Lane) -> bool {
-        let [(_, changes), (_, writes)] = &self.lanes;
-        match lane {
-            Lane::Service => *changes < MAX_CHANGES,
-            // While changes arrive, their authors need the API server more than the statuses do.
-            Lane::ApiServer if *changes > 0 => *writes == 0,
-            Lane::ApiServer => *writes < MAX_WRITES,
-        }
+        self.lanes[lane as usize].1 < [MAX_CHANGES, MAX_WRITES][lane as usize]
     }
 
     /// An object whose lane has room now. It must be decided again, because its step may have changed.

@@ -29,6 +29,9 @@ use crate::error::Error;
 const MAX_INPUTS: usize = 1024;
 /// Decisions between two looks at the inputs, so that a change is not delayed by a pass over all objects.
 const DECISIONS_IN_A_ROW: usize = 100;
+/// How long the bridge decides nothing after it has sent changes. The changes of this time then share an entry of the service's log, which
+/// costs far less than an entry for each. Few statuses are written meanwhile, so the API server has time for the objects' authors.
+const GATHER: Duration = Duration::from_millis(100);
 /// The pause after an update or a conflict. It limits the load if another program keeps undoing the bridge's changes.
 const PAUSE: Duration = Duration::from_secs(1);
 /// Verdicts that are needed within this time share a call.
@@ -66,6 +69,10 @@ struct Work {
     timers: BTreeSet<(Instant, Key)>,
     unjudged: Queue,
     judging: Judging,
+    /// Whether a change was sent since the bridge last ran out of decisions.
+    has_sent: bool,
+    /// The end of the present [`GATHER`].
+    gathers_until: Option<Instant>,
 }
 
 /// The next call for verdicts.
@@ -95,12 +102,16 @@ struct Bridge {
 impl Bridge {
     async fn run(mut self, mut inputs: mpsc::Receiver<Input>) -> Infallible {
         loop {
-            let has_more = !self.known.is_listing() && (0..DECISIONS_IN_A_ROW).all(|_| self.decide_next());
+            let may_decide = !self.known.is_listing() && self.work.gathers_until.is_none();
+            let has_more = may_decide && (0..DECISIONS_IN_A_ROW).all(|_| self.decide_next());
+            if !has_more && std::mem::take(&mut self.work.has_sent) {
+                self.work.gathers_until = Some(Instant::now() + GATHER);
+            }
             if matches!(self.work.judging, Judging::Idle) && !self.work.unjudged.is_empty() {
                 self.work.judging = Judging::At(Instant::now() + VERDICTS_EVERY);
             }
             let judging = if let Judging::At(time) = self.work.judging { Some(time) } else { None };
-            let timer = self.work.timers.first().map(|(time, _)| *time);
+            let (timer, gathered) = (self.work.timers.first().map(|(time, _)| *time), self.work.gathers_until);
             tokio::select! {
                 Some(input) = inputs.recv() => {
                     if let Input::Connected(client) = &input {
@@ -117,6 +128,7 @@ impl Bridge {
                 () = sleep_until(timer.unwrap_or_else(Instant::now)), if timer.is_some() => {
                     self.work.timers.pop_first().iter().for_each(|(_, key)| self.known.changed.push(key));
                 }
+                () = sleep_until(gathered.unwrap_or_else(Instant::now)), if gathered.is_some() => self.work.gathers_until = None,
                 () = tokio::task::yield_now(), if has_more => {}
                 else => std::future::pending().await,
             }
@@ -161,6 +173,7 @@ impl Bridge {
                 let (wanted, withdrawn) = oneshot::channel();
                 if let Lane::Service = lane {
                     self.work.changing.insert(key.clone(), (Arc::clone(&object), wanted));
+                    self.work.has_sent = true;
                 }
                 let calls =
                     Calls { kube: self.kube.clone(), object, owners, is_deletion_found: self.known.entries[&key].is_deletion_found };
