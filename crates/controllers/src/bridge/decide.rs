@@ -129,11 +129,17 @@ impl Facts<'_> {
     /// After a restore of the service, an agent keeps a version that the backup lacks, because that version may have converted the data. The
     /// next change of the class ends this guard, so only a person may make it. A silent agent may have such a guard, unknown to the service.
     fn why_class_stays(&self, tenant: &v1::Tenant, wanted: &v1::TenantSpec) -> Option<(Reason, String)> {
-        tenant.spec.as_ref().filter(|has| has.class != wanted.class || has.version != wanted.version)?;
+        let has = tenant.spec.as_ref().filter(|has| has.class != wanted.class || has.version != wanted.version)?;
+        let next = "Name that class in `spec.class`, with that version or with none";
         match &tenant.status.as_ref()?.trouble {
             Some(trouble) if trouble.cause() == v1::trouble::Cause::UndoneClassChange => {
-                Some((Reason::Refused, format!("{}. Do that with `roadstead apply`: the bridge changes no class until then", trouble.why)))
+                Some((Reason::VersionKept, format!("{}. Do that with `roadstead apply`. {next}", trouble.why)))
             }
+            // The restored service does not know the roll-out that has replaced the object's version, so it would accept that version.
+            _ if self.object.status.ready().is_some_and(|ready| ready.reason == Reason::VersionKept) => Some((
+                Reason::VersionKept,
+                format!("the tenant has got {}@{} after a restore of the service. {next}", has.class, has.version),
+            )),
             _ => {
                 self.is_cluster_silent.then(|| (Reason::AgentSilent, "the class changes when the agent of its cluster reports".to_owned()))
             }
@@ -364,7 +370,9 @@ mod tests {
         assert_eq!(case.write(), Reason::AgentSilent);
         case.is_cluster_silent = false;
         case.status().trouble = Some(v1::Trouble { cause: v1::trouble::Cause::UndoneClassChange.into(), ..Default::default() });
-        assert_eq!(case.write(), Reason::Refused);
+        assert_eq!(case.write(), Reason::VersionKept);
+        (case.status().trouble, case.object.generation) = (None, 2);
+        assert_eq!(case.write(), Reason::VersionKept, "the object undoes the operator's change");
         (case.spec().class, case.spec().priority) = ("shop".to_owned(), 3);
         assert!(matches!(case.step(), Some(Step::Update(spec, _)) if spec.version == "1.0.0"));
     }

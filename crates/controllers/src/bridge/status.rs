@@ -28,6 +28,7 @@ pub(super) enum Reason {
     OwnerNotAllowed,
     NameInUse,
     Refused,
+    VersionKept,
     Failed,
     Deleted,
     Missing,
@@ -40,9 +41,14 @@ impl Reason {
             Self::Running | Self::Asleep => ("True", false),
             Self::Hibernated | Self::Pending | Self::InProgress => ("False", false),
             Self::AgentSilent | Self::ServiceUnavailable => ("Unknown", false),
-            Self::Invalid | Self::OwnerNotAllowed | Self::NameInUse | Self::Refused | Self::Failed | Self::Deleted | Self::Missing => {
-                ("False", true)
-            }
+            Self::Invalid
+            | Self::OwnerNotAllowed
+            | Self::NameInUse
+            | Self::Refused
+            | Self::VersionKept
+            | Self::Failed
+            | Self::Deleted
+            | Self::Missing => ("False", true),
         }
     }
 
