@@ -12,7 +12,13 @@ resource "kubernetes_manifest" "anvils" {
   manifest = {
     apiVersion = "roadstead.dev/v1"
     kind       = "Tenant"
-    metadata   = { name = "anvils", namespace = "shops" }
+    metadata = {
+      name      = "anvils"
+      namespace = "shops"
+      # With both lines, destroying the resource deletes the tenant. The provider fails if only the bridge adds the finalizer.
+      # annotations = { "roadstead.dev/confirm-deletion" = "anvils" }
+      # finalizers  = ["roadstead.dev/delete-tenant"]
+    }
     spec = {
       owner     = "acme"
       class     = "shop-small"
