@@ -63,10 +63,11 @@ impl Site {
         run(helm.args(["--wait", "--timeout=300s"]).args(arguments.split(' '))).map(drop)
     }
 
-    /// `roadstead` with its own mounts, in which /etc/resolv.conf names the cluster's name server.
+    /// `roadstead` with its own mounts, in which /etc/resolv.conf names the cluster's name server, and /etc/hosts is the site's file.
     fn command(&self, arguments: &str) -> Result<Command> {
         let mut command = Command::new("unshare");
-        command.args(["--mount", "sh", "-ec", r#"mount --bind resolv.conf /etc/resolv.conf; exec "$0" "$@""#]).arg(binary()?);
+        let script = r#"mount --bind resolv.conf /etc/resolv.conf; mount --bind hosts /etc/hosts; exec "$0" "$@""#;
+        command.args(["--mount", "sh", "-ec", script]).arg(binary()?);
         command.env_clear().env("PATH", search_path()).env("HOME", self.home.path()).env("KUBECONFIG", self.cluster.plane().kubeconfig());
         command.args(arguments.split(' ')).current_dir(self.home.path());
         Ok(command)
@@ -184,6 +185,7 @@ async fn an_installed_service_runs_a_tenant_through_an_upgrade_and_an_outage() -
     let cert_manager = uses_cert_manager.then(|| CertManager::start_without_issuers(&cluster)).transpose()?;
     let site = Site { cluster, home: tempfile::tempdir()?, cert_manager };
     site.write("resolv.conf", format!("nameserver {}\n", site.cluster.name_server().context("the cluster has no DNS")?))?;
+    site.write("hosts", "127.0.0.1 localhost\n")?;
     site.cluster.import_archive(&artefact(".oci.tar")?)?;
     for number in 0..REPLICAS {
         site.cluster.add_volume(&format!("replica-{number}"), 1024).await?;
@@ -244,7 +246,14 @@ async fn with_install(site: &Site) -> Result<()> {
     ensure!(["roadstead/roadstead-0", "roadstead-system/roadstead-agent-"].iter().all(|pod| bundle.contains(pod)), "a log is missing");
 
     restore_from_store(site, &bucket.location()).await?;
+    let rules = json!([{"claims": {"sub": "system:serviceaccount:default:default"}, "role": "viewer"}]);
+    let keys: Value = serde_json::from_str(&site.kubectl("get --raw /openid/v1/jwks")?)?;
+    let program = json!({"name": "hub", "issuer": "https://kubernetes.default.svc", "audience": "roadstead", "keys": keys, "rules": rules});
+    site.write("logins.yaml", json!({"programs": [program]}))?;
+    site.kubectl("-n roadstead create secret generic logins --from-file logins.yaml")?;
+    site.roadstead("install --bridge default=acme --logins-secret logins")?;
     the_bridge_takes_a_tenant_over(site).await?;
+    a_service_account_logs_in(site).await?;
 
     site.roadstead(&format!("uninstall {context} --delete-data --i-know"))?;
     drop(load_balancers);
@@ -255,7 +264,6 @@ async fn with_install(site: &Site) -> Result<()> {
 
 async fn the_bridge_takes_a_tenant_over(site: &Site) -> Result<()> {
     let pods = site.pods("app=web")?;
-    site.roadstead("install --bridge default=acme")?;
     let file = site.write("one.yaml", site.roadstead("export tenants one --namespace default")?)?;
     until("the kind is served", || async { site.kubectl(&format!("apply -f {}", file.display())) }).await?;
     site.kubectl("wait tenant/one --for=condition=Ready --timeout=300s")?;
@@ -264,6 +272,24 @@ async fn the_bridge_takes_a_tenant_over(site: &Site) -> Result<()> {
     ensure!(site.roadstead("get tenant one -o yaml")?.contains("priority: 1"), "the object was ready before its change");
     ensure!(site.pods("app=web")? == pods, "a pod has restarted");
     Ok(())
+}
+
+async fn a_service_account_logs_in(site: &Site) -> Result<()> {
+    let host = "roadstead-portal.roadstead.svc";
+    site.write("job.jwt", site.kubectl("create token default --audience roadstead")?)?;
+    let template = "--template={{index .data \"tls.crt\" | base64decode}}";
+    site.write("portal.crt", site.cluster.kubectl(&["-n", "roadstead", "get", "secret", "roadstead-portal-tls", template])?)?;
+    until("the login succeeds", || async {
+        // This machine reaches pods, but no address of a Service.
+        let pod = site.kubectl("-n roadstead get pods -l app.kubernetes.io/name=roadstead-portal -o jsonpath={.items[0].status.podIP}")?;
+        site.write("hosts", format!("{pod} {host}\n"))?;
+        site.roadstead(&format!("login https://{host}:7423 --portal-ca portal.crt --jwt-file job.jwt"))
+    })
+    .await?;
+    ensure!(site.roadstead("whoami")?.contains("viewer:login.hub/system:serviceaccount:default:default"));
+    site.roadstead("get tenant one")?;
+    site.is_refused("delete tenant one", "viewer")?;
+    site.roadstead("config use-context fleet").map(drop)
 }
 
 /// The pod that makes backups gives the store its credentials, and its last backup undoes a later change.
