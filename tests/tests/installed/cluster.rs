@@ -257,6 +257,8 @@ async fn with_install(site: &Site) -> Result<()> {
 
     site.roadstead(&format!("uninstall {context} --delete-data --i-know"))?;
     drop(load_balancers);
+    // The operator has created this Secret, so it must have stayed.
+    site.kubectl("-n roadstead delete secret logins")?;
     let left = site.kubectl("-n roadstead get all,pvc,secrets,configmaps -o name")?;
     ensure!(left.lines().all(|name| name.ends_with("kube-root-ca.crt")) && site.pods("app=web")?.len() == 2, "{left} are left");
     Ok(())
