@@ -99,9 +99,10 @@ pub(crate) fn folder() -> PathBuf {
     std::env::var_os("ROADSTEAD_TOOLS").map_or_else(|| root().join(".tools"), PathBuf::from)
 }
 
-/// The present `PATH`, followed by the folder of the installed programs.
+/// The folder of the installed programs, followed by the present `PATH`. The machine may have older versions of the same programs.
 pub(crate) fn path() -> Result<OsString> {
-    Ok(std::env::join_paths(std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default()).chain([folder().join("bin")]))?)
+    let present = std::env::var_os("PATH").unwrap_or_default();
+    Ok(std::env::join_paths([folder().join("bin")].into_iter().chain(std::env::split_paths(&present)))?)
 }
 
 /// The output of a command, if the command succeeds.
