@@ -13,10 +13,12 @@ use kube::{Api, Client};
 use roadstead_agent::probe::{LISTENER, Probe};
 use roadstead_core::model::Enforced;
 use roadstead_tests::group::binary;
+use roadstead_tests::process::until;
 use roadstead_tests::testbed::WholeCluster;
 use serde_json::json;
 
 const SYSTEM: &str = "roadstead-system";
+const AGENT: &str = "roadstead-agent";
 const IMAGE: &str = "testbed.local/roadstead:1";
 const CLASS: &str = "\
 apiVersion: roadstead.dev/v1
@@ -51,9 +53,15 @@ async fn joined() -> Result<(WholeCluster, Client)> {
     let server = ["--server", "r1.example.com:7420", "--image", IMAGE];
     let files = ["-f", &path(&class), "--pki", &path(&pki), "--apply", "--kubeconfig", &kubeconfig];
     roadstead(&[["join", "eu-1"].as_slice(), &server, &files].concat())?;
-    let admin = cluster.plane().client().await?;
-    Api::<Deployment>::namespaced(admin, SYSTEM).delete("roadstead-agent", &DeleteParams::default()).await?;
-    let account = cluster.plane().client_for_account(SYSTEM, "roadstead-agent").await?;
+    // An agent that has already started runs the same check, and would delete the pods of this test. Its Deployment outlasts its pods.
+    let deployments = Api::<Deployment>::namespaced(cluster.plane().client().await?, SYSTEM);
+    deployments.delete(AGENT, &DeleteParams::foreground()).await?;
+    until("the agent's pods are gone", || async {
+        ensure!(deployments.get_opt(AGENT).await?.is_none(), "the Deployment still exists");
+        Ok(())
+    })
+    .await?;
+    let account = cluster.plane().client_for_account(SYSTEM, AGENT).await?;
     Ok((cluster, account))
 }
 
