@@ -5,7 +5,8 @@
 //! [`fleet`] (clusters, and requests that fill them), [`agent`] (reports of a cluster), [`tenants`] (placements and their
 //! acknowledgements), [`disk`] (a small disk), [`etcd`] (for comparison in some benchmarks), [`load`] (a closed loop of clients and its
 //! measurements), [`sync`] (counts a process's syncs), [`http`] (probes), [`folder`] (a data folder of any size), [`testbed`] (real
-//! Kubernetes), [`joined`] (real clusters that have joined), [`shops`] (such clusters with a web program).
+//! Kubernetes), [`joined`] (real clusters that have joined), [`shops`] (such clusters with a web program), [`played`] (a large fleet
+//! whose clusters exist only in memory).
 
 pub mod process;
 pub mod client;
@@ -26,3 +27,4 @@ pub mod testbed;
 pub mod joined;
 pub mod shops;
 pub mod bridged;
+pub mod played;

@@ -29,3 +29,4 @@ mod spillover;
 mod stop_commands;
 mod testbed;
 mod whole_clusters;
+mod whole_fleet;

@@ -1,0 +1,262 @@
+//! Starts a placement service with played clusters, fills it with tenants, and runs an operator's commands.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use roadstead_api::v1;
+use roadstead_client::{Client, Context, send};
+use serde_json::{Value, json};
+use tokio::runtime::Handle;
+
+use super::agent::PlayedAgent;
+use super::cluster::PlayedCluster;
+use super::witness::{Witness, lock};
+use crate::fleet::{CLASS, Placements, VERSION, request_id};
+use crate::group::{Group, Options};
+use crate::load::each_once;
+use crate::process::{HUNG_AFTER, until, until_within};
+use crate::{cli, tenants};
+
+pub const REPLICAS: usize = 3;
+/// The version that the roll-out brings.
+pub const NEXT_VERSION: &str = "1.1.0";
+/// The cluster that stays at its cap, so that its loss is as large as possible.
+pub const FULL: usize = 0;
+/// The cluster that begins at its cap and above its high-water mark, so that the rebalancer has work.
+pub const CROWDED: usize = 1;
+/// The cluster that [`PlayedFleet::begin_operations`] drains.
+pub const DRAINED: usize = 2;
+/// The share of the tenants that customers keep awake.
+pub const AWAKE_SHARE: f64 = 0.05;
+/// The number of placements in progress while the fleet is filled.
+const PLACED_AT_A_TIME: usize = 128;
+
+/// The size of a played fleet.
+#[derive(Clone, Copy, Debug)]
+pub struct Size {
+    pub tenants: u32,
+    pub clusters: u32,
+    pub tenant_cap: u32,
+    /// The time after which a tenant without requests sleeps.
+    pub idle: Duration,
+}
+
+/// The uid of each tenant whose placement was acknowledged, by name. Clones share the list.
+#[derive(Clone, Debug, Default)]
+pub struct Acknowledged(Arc<Mutex<BTreeMap<String, String>>>);
+
+impl Acknowledged {
+    /// Places a tenant, and adds it to the list.
+    ///
+    /// # Errors
+    /// The service's refusal.
+    pub async fn place(&self, client: &Client, request: v1::PlaceTenantRequest) -> Result<()> {
+        let request = v1::PlaceTenantRequest { request_id: request_id(), ..request };
+        let tenant = send!(client, "place a tenant", placement, place_tenant, request)?.tenant.context("the answer has no tenant")?;
+        lock(&self.0).insert(tenant.name, tenant.uid);
+        Ok(())
+    }
+
+    #[must_use]
+    pub fn count(&self) -> usize {
+        lock(&self.0).len()
+    }
+}
+
+/// Dropping this value ends the agents and the replicas.
+pub struct PlayedFleet {
+    pub size: Size,
+    pub clusters: Vec<PlayedCluster>,
+    /// The agent of each cluster that is not lost, by the cluster's number.
+    pub agents: BTreeMap<usize, PlayedAgent>,
+    pub witness: Witness,
+    pub acknowledged: Acknowledged,
+    pub group: Group,
+}
+
+impl PlayedFleet {
+    /// Starts the replicas and the agents, and places all tenants. The agents' engines run on `engines`.
+    ///
+    /// # Errors
+    /// If a replica or an agent does not start, or a tenant is refused.
+    pub async fn start(size: Size, options: Options, engines: &Handle) -> Result<Self> {
+        let (group, witness) = (Group::start_with(REPLICAS, options).await?, Witness::default());
+        let clusters = PlayedCluster::several(size.clusters, &witness);
+        let mut fleet = Self { size, clusters, agents: BTreeMap::new(), witness, acknowledged: Acknowledged::default(), group };
+        let key = fleet.group.folder().join("recovery.key").display().to_string();
+        let recovery_key = cli::offline(&["backup", "key", &key])?.text;
+        let recovery_key = recovery_key.lines().next().context("`backup key` prints nothing")?;
+        let store = json!({"location": fleet.group.folder().join("store"), "recoveryKey": recovery_key});
+        let pool = document("Pool", "home", json!({"kind": "home", "sleepShare": 20}));
+        fleet.apply(&[pool, document("BackupStore", "vault", store), class(VERSION, size.idle), class(NEXT_VERSION, size.idle)]).await?;
+        // The first tenants find only two clusters, and fill them.
+        let first = 2 * size.tenant_cap;
+        fleet.join(FULL..DRAINED, engines).await?;
+        fleet.fill("first", first).await?;
+        fleet.join(DRAINED..fleet.clusters.len(), engines).await?;
+        fleet.fill("shop", size.tenants.checked_sub(first).context("the fleet must fill at least two clusters")?).await?;
+        Ok(fleet)
+    }
+
+    async fn join(&mut self, numbers: std::ops::Range<usize>, engines: &Handle) -> Result<()> {
+        let (cap, began) = (self.size.tenant_cap, Instant::now());
+        let declared = numbers.clone().map(|number| {
+            let high_water = if number == FULL { cap } else { cap / 10 * 9 };
+            let spec = json!({"provider": "own", "region": "eu", "pool": "home", "tenantCap": cap, "highWater": high_water});
+            document("Cluster", &self.clusters[number].name(), spec)
+        });
+        self.apply(&Vec::from_iter(declared)).await?;
+        for number in numbers {
+            let cluster = &self.clusters[number];
+            self.group.pki(&["issue", "agent", &cluster.name()])?;
+            let agent = PlayedAgent::start(cluster, self.context(&format!("agent-{}", cluster.name())), engines).await?;
+            self.agents.insert(number, agent);
+        }
+        self.until_agents_are_back(began).await.map(drop)
+    }
+
+    async fn fill(&self, prefix: &str, count: u32) -> Result<()> {
+        let (placements, acknowledged) = (Placements::new(prefix), self.acknowledged.clone());
+        let place = move |client: Client, number| {
+            let (request, acknowledged) = (placements.request(number), acknowledged.clone());
+            async move { acknowledged.place(&client, request).await.map(|()| 1) }
+        };
+        each_once(count.into(), PLACED_AT_A_TIME, &[self.client("client-test")?], place).await.map(drop)
+    }
+
+    /// The addresses of all replicas, and a certificate by `role-name`.
+    #[must_use]
+    pub fn context(&self, stem: &str) -> Context {
+        let file = |name: String| self.group.folder().join("pki").join(name);
+        let servers = self.group.replicas.iter().map(|replica| replica.client.to_string()).collect();
+        Context { servers, ca: file("ca-bundle.crt".to_owned()), cert: file(format!("{stem}.crt")), key: file(format!("{stem}.key")) }
+    }
+
+    /// A client that repeats a call at the next replica.
+    ///
+    /// # Errors
+    /// If no such certificate was issued.
+    pub fn client(&self, stem: &str) -> Result<Client> {
+        Ok(Client::new(&self.context(stem), HUNG_AFTER)?)
+    }
+
+    /// An admin's command, which knows all replicas.
+    ///
+    /// # Errors
+    /// If the binary cannot be found.
+    pub fn command(&self, arguments: &[&str]) -> Result<tokio::process::Command> {
+        let mut command = tokio::process::Command::from(cli::command(&self.group, 1, arguments)?);
+        command.env("ROADSTEAD_SERVER", self.context("admin-test").servers.join(",")).kill_on_drop(true);
+        Ok(command)
+    }
+
+    /// Runs [`Self::command`], and returns its standard output.
+    ///
+    /// # Errors
+    /// If the command fails.
+    pub async fn run(&self, arguments: &[&str]) -> Result<String> {
+        output_of(&mut self.command(arguments)?).await
+    }
+
+    async fn apply(&self, documents: &[Value]) -> Result<()> {
+        let file = self.group.folder().join("documents.yaml");
+        std::fs::write(&file, Vec::from_iter(documents.iter().map(Value::to_string)).join("\n---\n"))?;
+        self.run(&["apply", "-f", &file.display().to_string()]).await.map(drop)
+    }
+
+    /// Waits until every agent has received an intent, and has had a report accepted, after `since`. Returns the time from `since`.
+    ///
+    /// # Errors
+    /// If an agent stays away.
+    pub async fn until_agents_are_back(&self, since: Instant) -> Result<Duration> {
+        // An agent without news would report only after 20 s.
+        self.clusters.iter().for_each(PlayedCluster::start_other_pod);
+        until_within("all agents are back", HUNG_AFTER, || async {
+            let away = self.agents.values().filter(|agent| !agent.is_connected_since(since)).count();
+            ensure!(away == 0, "{away} agents are away");
+            Ok(since.elapsed())
+        })
+        .await
+    }
+
+    /// The number of tenants that have not run, slept and made a backup yet.
+    ///
+    /// # Errors
+    /// If the service does not answer.
+    pub async fn unsettled(&self) -> Result<u64> {
+        let health = send!(self.client("viewer-test")?, "read the health", admin, get_health, v1::GetHealthRequest {})?;
+        let has_slept = self.clusters.iter().flat_map(PlayedCluster::tenants).filter(|(_, writes)| *writes > 0).count() as u64;
+        let counted = [health.without_backup, health.with_live_backup].into_iter().flatten().map(|tenants| tenants.count).sum::<u64>();
+        Ok(counted.max(u64::from(self.size.tenants).saturating_sub(has_slept)))
+    }
+
+    /// Begins a roll-out to all tenants and the drain of [`DRAINED`], and turns the rebalancer on.
+    ///
+    /// # Errors
+    /// If a command fails.
+    pub async fn begin_operations(&self, observation: Duration) -> Result<()> {
+        let observation = format!("{}ms", observation.as_millis());
+        self.apply(&[document("Policy", "default", json!({"plans": {"rebalancer": {"mode": "apply", "every": "1m"}}}))]).await?;
+        self.run(&["rollout", &format!("{CLASS}@{NEXT_VERSION}"), "--observe", &observation]).await?;
+        self.run(&["drain", &self.clusters[DRAINED].name(), "--soak", &observation]).await.map(drop)
+    }
+
+    /// Checks that every replica has each acknowledged tenant, that each of them has its data in one cluster, and that the witness has
+    /// seen no violation. Nothing may be placed meanwhile.
+    ///
+    /// # Errors
+    /// The first difference.
+    pub async fn verify(&self) -> Result<()> {
+        let acknowledged = lock(&self.acknowledged.0).clone();
+        for replica in &self.group.replicas {
+            let found = tenants::all(&mut tenants::Placing::new(self.group.channel(replica.number, "viewer-test")?)).await?;
+            let lacks = acknowledged.iter().find(|(name, uid)| found.get(*name).is_none_or(|tenant| tenant.uid != **uid));
+            ensure!(lacks.is_none(), "replica {} lacks the acknowledged tenant {lacks:?}", replica.number);
+            ensure!(found.len() == acknowledged.len(), "{} tenants exist, {} were acknowledged", found.len(), acknowledged.len());
+        }
+        // A tenant has no home between its hand-over and its start. So each tenant must be seen in one of several looks.
+        let unseen = Mutex::new(BTreeMap::from_iter(acknowledged.into_iter().map(|(name, uid)| (uid, name))));
+        until("each tenant has all of its writes in a cluster", || async {
+            let mut unseen = lock(&unseen);
+            for (id, writes) in self.clusters.iter().flat_map(PlayedCluster::tenants) {
+                if writes == self.witness.writes_of(id) {
+                    unseen.remove(&id.to_string());
+                }
+            }
+            ensure!(unseen.is_empty(), "{} tenants have not, such as {:?}", unseen.len(), unseen.first_key_value());
+            Ok(())
+        })
+        .await?;
+        let violations = self.witness.violations();
+        ensure!(violations.is_empty(), "{}", violations.join("\n"));
+        Ok(())
+    }
+}
+
+/// Runs a command that must succeed, and returns its standard output.
+pub(super) async fn output_of(command: &mut tokio::process::Command) -> Result<String> {
+    let output = command.output().await.with_context(|| format!("failed to start {command:?}"))?;
+    let arguments = Vec::from_iter(command.as_std().get_args());
+    ensure!(output.status.success(), "roadstead {arguments:?} failed: {}", cli::Finished::new(&output).text);
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+fn document(kind: &str, name: &str, spec: Value) -> Value {
+    json!({"apiVersion": "roadstead.dev/v1", "kind": kind, "metadata": {"name": name}, "spec": spec})
+}
+
+fn class(version: &str, idle: Duration) -> Value {
+    let spec = json!({
+        "version": version,
+        "values": {"properties": {"note": {"type": "string"}}},
+        "requests": {"cpu": "500m", "memory": "1Gi", "pods": 2, "largestPod": {"cpu": "250m", "memory": "512Mi"}},
+        "volumes": [{"name": "data", "size": "5Gi"}],
+        "retain": "1m",
+        "sleep": {"after": format!("{}ms", idle.as_millis())},
+        "backup": {"store": "vault", "every": "1h"},
+        "local": {"web": {"run": ["shop", version, "{{ port }}"]}},
+    });
+    document("Class", CLASS, spec)
+}
