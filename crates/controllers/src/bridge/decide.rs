@@ -136,7 +136,7 @@ impl Facts<'_> {
                 Some((Reason::VersionKept, format!("{}. Do that with `roadstead apply`. {next}", trouble.why)))
             }
             // The restored service does not know the roll-out that has replaced the object's version, so it would accept that version.
-            _ if self.object.status.ready().is_some_and(|ready| ready.reason == Reason::VersionKept) => Some((
+            _ if self.object.status.version_kept.is_some() => Some((
                 Reason::VersionKept,
                 format!("the tenant has got {}@{} after a restore of the service. {next}", has.class, has.version),
             )),
@@ -373,8 +373,14 @@ mod tests {
         assert_eq!(case.write(), Reason::VersionKept);
         (case.status().trouble, case.object.generation) = (None, 2);
         assert_eq!(case.write(), Reason::VersionKept, "the object undoes the operator's change");
+        (case.service, case.object.generation) = (Service::Unavailable("no leader".to_owned()), 3);
+        assert_eq!(case.write(), Reason::ServiceUnavailable);
+        case.service = Service::Followed;
+        assert_eq!(case.write(), Reason::VersionKept, "an outage has ended the guard");
         (case.spec().class, case.spec().priority) = ("shop".to_owned(), 3);
         assert!(matches!(case.step(), Some(Step::Update(spec, _)) if spec.version == "1.0.0"));
+        case.results.answer = Some(Readiness::new(Reason::Refused, "over its quota"));
+        assert_eq!((case.write(), case.object.status.version_kept), (Reason::Refused, None));
     }
 
     #[test]

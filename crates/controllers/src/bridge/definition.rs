@@ -63,6 +63,7 @@ fn status() -> Value {
         "revision": {"type": "array", "items": number, "description": "Incarnation and log index of the tenant when the status last changed."},
         "class": described("Class and version that the tenant has now."),
         "cluster": described("Cluster in which the tenant runs."),
+        "versionKept": {"type": "boolean", "description": "Set while the bridge must not change the class, after a restore of the service."},
         "conditions": {"type": "array", "items": {"type": "object", "properties": condition}},
     }})
 }

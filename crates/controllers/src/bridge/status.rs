@@ -52,6 +52,22 @@ impl Reason {
         }
     }
 
+    /// Whether the bridge gives this reason only after it has compared the object's class with the tenant's.
+    fn follows_comparison(self) -> bool {
+        match self {
+            Self::ServiceUnavailable | Self::Invalid | Self::OwnerNotAllowed | Self::NameInUse | Self::Deleted | Self::Missing => false,
+            Self::Running
+            | Self::Asleep
+            | Self::Hibernated
+            | Self::Pending
+            | Self::InProgress
+            | Self::AgentSilent
+            | Self::Refused
+            | Self::VersionKept
+            | Self::Failed => true,
+        }
+    }
+
     pub(super) fn is_ready(self) -> bool {
         self.conditions().0 == "True"
     }
@@ -120,6 +136,8 @@ pub(super) struct Status {
     pub(super) revision: Option<Position>,
     pub(super) class: Option<String>,
     pub(super) cluster: Option<String>,
+    /// Present from the reason [`Reason::VersionKept`] until the object agrees with the tenant's class.
+    pub(super) version_kept: Option<bool>,
     pub(super) conditions: Vec<Condition>,
 }
 
@@ -142,8 +160,11 @@ impl Status {
             }
         };
         let (ready, is_stalled) = readiness.reason.conditions();
+        let is_version_kept =
+            readiness.reason == Reason::VersionKept || self.version_kept.is_some() && !readiness.reason.follows_comparison();
         Self {
             observed_generation: generation,
+            version_kept: is_version_kept.then_some(true),
             uid: tenant.map(|tenant| tenant.uid.clone()).or_else(|| self.uid.clone()),
             revision: self.revision,
             class: tenant.and_then(|tenant| tenant.spec.as_ref()).map(|spec| format!("{}@{}", spec.class, spec.version)),
