@@ -180,7 +180,7 @@ impl Backups {
                 (known.failed.map(|it| it.2), is_scheduled, Reverse(priority), newest.map(|it| it.time)),
                 work,
                 tenant,
-                backup.into_owned(),
+                backup,
                 seen,
             ));
         }
@@ -197,6 +197,7 @@ impl Backups {
             }
             let has_room = lane(work) == 1 || under_way < if is_scheduled { UNDER_WAY } else { 2 * UNDER_WAY };
             let Some(left) = free[lane(work)].checked_sub(1).filter(|_| has_room) else { continue };
+            let backup = backup.into_owned();
             let ((sender, receiver), declared) = (watch::channel(backup.clone()), intent.declared(&tenant.intent));
             let known = self.tenants.entry(tenant.intent.id).or_default();
             let turn = Turn::default();
@@ -236,9 +237,16 @@ impl Backups {
         (free, all.len())
     }
 
-    /// Waits until a task reports.
+    /// Waits until a task reports, and takes all reports that have arrived. Each call is followed by a search through all tenants.
     pub(super) async fn changed(&mut self) {
-        let Some((id, task, news)) = self.updates.1.recv().await else { return };
+        let mut next = self.updates.1.recv().await;
+        while let Some(update) = next {
+            self.record(update);
+            next = self.updates.1.try_recv().ok();
+        }
+    }
+
+    fn record(&mut self, (id, task, news): Update) {
         let Some(known) = self.tenants.get_mut(&id) else { return };
         let Some(running) = known.running.as_ref().filter(|running| running.handle.id() == task) else { return };
         if news.is_empty() {

@@ -75,6 +75,7 @@ struct Partial {
     deletion_marks: BTreeMap<TenantId, DeletionMark>,
     left_repositories: BTreeMap<TenantId, DeletionMark>,
     gone: BTreeSet<TenantId>,
+    /// The classes that are new or differ.
     classes: BTreeSet<ClassKey>,
 }
 
@@ -192,7 +193,9 @@ impl ReceivedIntent {
     /// Handles the start of a new stream, which sends all tenants again. The current intent stays valid until the stream has sent a
     /// complete intent.
     pub(super) fn restart(&mut self) {
-        (self.partial, self.is_first) = (Partial::default(), true);
+        // These classes are stored already, and their tenants have yet to be rendered again.
+        let classes = std::mem::take(&mut self.partial.classes);
+        (self.partial, self.is_first) = (Partial { classes, ..Partial::default() }, true);
     }
 
     /// Adds a message. If the message completes an intent, returns the tenants whose desired state has changed.
@@ -265,7 +268,7 @@ impl ReceivedIntent {
 
     /// Creates the new complete intent from the received messages. Returns the tenants whose desired state has changed.
     fn complete(&mut self, generation: Revision) -> BTreeSet<TenantId> {
-        let Partial { tenants, backups, deletion_marks, left_repositories, mut gone, classes } = std::mem::take(&mut self.partial);
+        let Partial { mut tenants, backups, deletion_marks, left_repositories, mut gone, classes } = std::mem::take(&mut self.partial);
         if std::mem::take(&mut self.is_first) {
             gone.extend(self.tenants.keys().filter(|id| !tenants.contains_key(id)));
         }
@@ -281,14 +284,13 @@ impl ReceivedIntent {
         }
         let mut changed = gone;
         changed.retain(|id| self.tenants.remove(id).is_some());
-        // Each stream sends the classes again. A tenant has changed only if its rendered objects differ.
-        let of_classes: Vec<TenantIntent> = self
-            .tenants
-            .values()
-            .map(|tenant| &tenant.intent)
-            .filter(|intent| !tenants.contains_key(&intent.id) && classes.contains(&(intent.class.clone(), intent.version.clone())))
-            .cloned()
-            .collect();
+        // Each stream sends all tenants again, and each backup its tenant. No sleeper wakes while the agent renders them.
+        tenants.retain(|_, intent| !self.has_rendered(intent));
+        // A tenant has changed only if its rendered objects differ.
+        let has_new_class =
+            |intent: &TenantIntent| classes.iter().any(|(name, version)| (name, version) == (&intent.class, &intent.version));
+        let known = self.tenants.values().map(|tenant| &tenant.intent);
+        let of_classes = Vec::from_iter(known.filter(|intent| has_new_class(intent) && !tenants.contains_key(&intent.id)).cloned());
         for intent in tenants.into_values().chain(of_classes) {
             let tenant = self.render(intent);
             let id = tenant.intent.id;
@@ -308,6 +310,15 @@ impl ReceivedIntent {
             self.cluster = ClusterIntent { generation, tenants };
         }
         changed
+    }
+
+    /// Whether the tenant was rendered from this intent. [`Self::render`] may change the intent of a moving tenant, so that one is unknown.
+    fn has_rendered(&self, intent: &TenantIntent) -> bool {
+        self.tenants.get(&intent.id).filter(|_| intent.copy.is_none()).is_some_and(|known| {
+            let mut intent = intent.clone();
+            intent.decide(known.intent.sleep.decided);
+            intent == known.intent
+        })
     }
 
     /// Renders the tenant in a question of `roadstead diff`. Does not change the intent.
@@ -340,11 +351,14 @@ impl ReceivedIntent {
                 return warn!(class = class.name, version = class.version, %unknown, "the class cannot be read; its tenants stay as they are");
             }
         };
+        let (key, encoded) = ((version.name.clone(), version.version.clone()), class.encode_to_vec());
+        if self.encoded_classes.get(&key) == Some(&encoded) {
+            return;
+        }
         let parsed = parse(&version).map(Arc::new);
-        let key = (version.name, version.version);
         info!(class = %key.0, version = key.1, valid = parsed.is_ok(), "class received");
         self.partial.classes.insert(key.clone());
-        self.encoded_classes.insert(key.clone(), class.encode_to_vec());
+        self.encoded_classes.insert(key.clone(), encoded);
         self.classes.insert(key, parsed);
     }
 
@@ -442,5 +456,15 @@ mod tests {
         let with_class = v1::WatchIntentResponse { classes: vec![class], ..complete(Vec::new(), 7) };
         assert_eq!(intent.receive(&with_class), ids([1]));
         assert_eq!(intent.receive(&with_class), ids([]), "the class has not changed");
+    }
+
+    #[test]
+    fn a_class_from_a_broken_stream_reaches_the_tenants_that_the_next_stream_repeats() {
+        let mut intent = ReceivedIntent::default();
+        assert_eq!(intent.receive(&complete(vec![tenant(1, "1")], 7)), ids([1]));
+        let class = v1::Class { name: "shop".to_owned(), version: "1".to_owned(), template_json: "{}".to_owned(), ..Default::default() };
+        assert_eq!(intent.receive(&v1::WatchIntentResponse { classes: vec![class.clone()], ..Default::default() }), None);
+        intent.restart();
+        assert_eq!(intent.receive(&v1::WatchIntentResponse { classes: vec![class], ..complete(vec![tenant(1, "1")], 7) }), ids([1]));
     }
 }
