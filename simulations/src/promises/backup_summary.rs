@@ -2,14 +2,15 @@
 
 use roadstead_core::model::backup::Consistency;
 use roadstead_core::model::{Desired, Tenant, Timestamp};
-use roadstead_core::rules::backup::{age, gaps, oldest};
+use roadstead_core::rules::backup::{Coverage, age};
 use roadstead_core::state::State;
 
 use crate::backup::Store;
 
 /// `now` is the right date.
 pub(super) fn check(state: &State, store: &Store, now: Timestamp) -> Result<(), String> {
-    let (highest, mut unprotected) = (oldest(state, now).map(|(age, _)| age), Vec::new());
+    let Coverage { oldest, without_backup: counted, .. } = Coverage::of(state, now);
+    let (highest, mut unprotected) = (oldest.map(|(age, _)| age), Vec::new());
     for tenant in state.tenants_after(None).filter(|tenant| needs_backup(state, tenant)) {
         let repository = state.backups_of(tenant.id).and_then(|record| store.get(&record.repository.as_ref()?.name));
         let intact = || repository.into_iter().flatten().filter(|(_, backup)| backup.is_intact);
@@ -28,7 +29,6 @@ pub(super) fn check(state: &State, store: &Store, now: Timestamp) -> Result<(), 
             return Err(format!("the backup of tenant {name} is shown as {shown} old, but it is {real} old"));
         }
     }
-    let counted = gaps(state).without_backup;
     if counted.count < unprotected.len() as u64 {
         return Err(format!("the tenants {unprotected:?} have no usable backup, but the summary has only {counted:?}"));
     }

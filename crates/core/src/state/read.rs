@@ -85,6 +85,11 @@ impl State {
         self.tenants.tenant(id)
     }
 
+    /// All tenants. Their other records have the same order, so this is the fastest way to read them together.
+    pub fn tenants_by_uid(&self) -> impl Iterator<Item = Tenant> {
+        self.tenants.iter().map(Packed::tenant)
+    }
+
     /// Tenants in the order of their names, beginning after the name `after`.
     pub fn tenants_after<'a>(&'a self, after: Option<&str>) -> Box<dyn Iterator<Item = Tenant> + 'a> {
         Box::new(self.tenants.names_after(after).map(Packed::tenant))

@@ -9,7 +9,7 @@ use roadstead_core::model::backup::{
 use roadstead_core::model::plan::{PlanControl, Purpose};
 use roadstead_core::model::spare::{Per, Spares};
 use roadstead_core::model::{Ask, ClassVersion, Command, Incarnation, Millis, Revision, TenantId, TenantSpec};
-use roadstead_core::rules::backup::gaps;
+use roadstead_core::rules::backup::Coverage;
 use roadstead_core::rules::intent::of_tenant;
 
 const OLD_UID: TenantId = TenantId(77);
@@ -180,7 +180,7 @@ fn a_tenant_whose_objects_have_its_name_returns_only_under_that_name() {
 fn tenants_without_a_backup_or_with_a_live_one_are_counted() {
     let mut fleet = fleet_with(&[("bare", "c0")]);
     let counted = |fleet: &Fleet| {
-        let gaps = gaps(&fleet.state);
+        let gaps = Coverage::of(&fleet.state, fleet.time);
         (gaps.without_backup.first, gaps.with_live_backup.count)
     };
     add_tenant(&mut fleet, "a", "c0");

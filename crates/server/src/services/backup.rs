@@ -6,7 +6,7 @@ use roadstead_api::v1;
 use roadstead_api::v1::backup_service_server::BackupService;
 use roadstead_core::model::backup::{BackupCommand, Point};
 use roadstead_core::model::{Ask, FeatureLevel, Name, Retry, Tenant};
-use roadstead_core::rules::backup::{Counted, gaps, oldest};
+use roadstead_core::rules::backup::{Counted, Coverage};
 use roadstead_core::state::State;
 use roadstead_wire::backup::{check_date, is_bucket, password, point, put_store, wall_time, wire_declared_store, wire_point};
 use roadstead_wire::check::{At, Check};
@@ -86,22 +86,21 @@ impl Backups {
     }
 }
 
-/// The stores, and what their backups do not cover. This reads every tenant.
-pub(super) fn stores_and_gaps(state: &State) -> v1::ListBackupStoresResponse {
+/// The stores, and what their backups do not cover.
+pub(super) fn stores_and_gaps(state: &State, coverage: Coverage) -> v1::ListBackupStoresResponse {
     let stores = state.backup_stores().map(|it| v1::BackupStore {
         revision: Some(wire_revision(it.changed)),
         status: Some(roadstead_wire::setup::wire_status(state, &it.spec)),
         ..wire_declared_store(&it.spec)
     });
-    let (found, gaps) = (oldest(state, state.time_for_ages(wall_time())), gaps(state));
-    let (oldest_age, name) = found.map(|(age, tenant)| (wire_duration(age), tenant.spec.name.to_string())).unzip();
+    let (oldest_age, name) = coverage.oldest.map(|(age, name)| (wire_duration(age), name.to_string())).unzip();
     let wire = |Counted { count, first }| Some(v1::CountedTenants { count, first: first.iter().map(ToString::to_string).collect() });
     v1::ListBackupStoresResponse {
         stores: stores.collect(),
         oldest_tenant: name.unwrap_or_default(),
         oldest_age,
-        without_backup: wire(gaps.without_backup),
-        with_live_backup: wire(gaps.with_live_backup),
+        without_backup: wire(coverage.without_backup),
+        with_live_backup: wire(coverage.with_live_backup),
     }
 }
 
@@ -139,7 +138,8 @@ impl BackupService for Backups {
         request: Request<v1::ListBackupStoresRequest>,
     ) -> Result<Response<v1::ListBackupStoresResponse>, Status> {
         let state = self.context.read(request.into_inner().consistency).await?;
-        Ok(Response::new(self.context.heavy(move || Ok(stores_and_gaps(&state))).await?))
+        let list = move || Ok(stores_and_gaps(&state, Coverage::of(&state, state.time_for_ages(wall_time()))));
+        Ok(Response::new(self.context.heavy(list).await?))
     }
 
     async fn delete_backup_store(

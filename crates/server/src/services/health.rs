@@ -1,16 +1,16 @@
 //! `GetHealth`: reads the objects of the fleet from one state. [`roadstead_wire::health`] counts and judges them.
 
-use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use roadstead_api::v1;
-use roadstead_core::model::{Name, Tenant, TroubleKind};
+use roadstead_core::model::{Name, TroubleKind};
+use roadstead_core::rules::backup::{self, Coverage};
 use roadstead_core::rules::migration::shown_trouble;
 use roadstead_core::state::State;
+use roadstead_wire::backup::wall_time;
 use roadstead_wire::errors::ApiError;
 use roadstead_wire::health::{self, Fleet};
-use roadstead_wire::tenant::backup_trouble;
 use roadstead_wire::{plan, rollout};
 
 use super::backup::stores_and_gaps;
@@ -36,7 +36,7 @@ impl ServiceBackup {
     }
 }
 
-/// `service` is the status of this replica. Only the summary of backups, and the search for misplaced tenants, read every tenant.
+/// `service` is the status of this replica. Reads every tenant, once.
 pub(super) fn read(
     state: &State,
     mut service: v1::GetStatusResponse,
@@ -48,31 +48,38 @@ pub(super) fn read(
     for member in service.members.iter_mut().filter(|it| contacts.inactive_members.iter().any(|id| id.to_string() == it.id)) {
         member.active.get_or_insert(false);
     }
-    let trouble = |tenant: &Tenant| shown_trouble(state, tenant).or_else(|| backup_trouble(state, tenant)).map(|trouble| trouble.kind);
-    let suspects: BTreeSet<_> =
-        state.troubled_tenants().map(|(id, _)| id).chain(state.migrations().map(|(id, _)| id)).chain(state.backed_up()).collect();
-    let in_trouble = suspects.into_iter().filter_map(|id| state.tenant_by_id(id)).filter(|it| trouble(it).is_some());
-    let misplaced = state.tenants_after(None).filter(|it| it.misplaced).take(state.misplaced_count());
-    let blocked_spares = state.spares().filter(|it| trouble(it) == Some(TroubleKind::Blocked));
+    let (wall_clock, mut coverage) = (state.time_for_ages(wall_time()), Coverage::default());
+    let [mut in_trouble, mut misplaced, mut blocked_spares] = [const { Vec::new() }; 3];
+    for tenant in state.tenants_by_uid() {
+        coverage.add(state, &tenant, wall_clock);
+        let trouble = shown_trouble(state, &tenant).or_else(|| backup::trouble(state, &tenant, wall_clock)).map(|trouble| trouble.kind);
+        let name_if = |is_found: bool| is_found.then(|| tenant.spec.name.clone());
+        if tenant.spec.is_spare() {
+            blocked_spares.extend(name_if(trouble == Some(TroubleKind::Blocked)));
+        } else {
+            in_trouble.extend(name_if(trouble.is_some()));
+            misplaced.extend(name_if(tenant.misplaced));
+        }
+    }
     let draining = state.clusters().filter(|it| it.spec.draining);
     Ok(health::of(&Fleet {
         service,
         clusters: state.clusters().map(|it| wire_with_contact(state, it, contacts)).collect(),
-        pending: names(state.pending_tenants().filter(|it| !it.spec.is_spare()).map(|it| Tenant::clone(it))),
-        in_trouble: names(in_trouble.filter(|it| !it.spec.is_spare())),
-        misplaced: names(misplaced.filter(|it| !it.spec.is_spare())),
+        pending: names(state.pending_tenants().filter(|it| !it.spec.is_spare()).map(|it| it.spec.name.clone())),
+        in_trouble: names(in_trouble),
+        misplaced: names(misplaced),
         blocked_spares: names(blocked_spares),
         migrations: page(state, None, 0, usize::MAX, now).0,
         drains: draining.map(|it| drain_of(state, &it.spec.name, None, now)).collect::<Result<_, _>>()?,
         plans: state.plans().map(|(stored, run)| plan::wire_summary(state, stored, run)).collect(),
         rollouts: state.rollouts().map(|found| rollout::wire(state, found, now)).collect(),
-        backups: stores_and_gaps(state),
+        backups: stores_and_gaps(state, coverage),
         late_service_backup,
     }))
 }
 
-fn names(tenants: impl Iterator<Item = Tenant>) -> Vec<String> {
-    let mut names = Vec::from_iter(tenants.map(|tenant| tenant.spec.name.to_string()));
+fn names(tenants: impl IntoIterator<Item = Name>) -> Vec<String> {
+    let mut names = Vec::from_iter(tenants.into_iter().map(|name| name.to_string()));
     names.sort_unstable();
     names
 }

@@ -10,10 +10,10 @@ mod failover;
 mod coverage;
 
 pub(crate) use commands::{check_backup, facts_for_writing, is_news, with_version_of};
-pub use coverage::{Counted, Gaps, gaps};
+pub use coverage::{Counted, Coverage};
 pub(crate) use failover::{keeps_disks_in, replaces_copy};
 pub(crate) use inherited::continuation;
 pub use inherited::{continues_since, key_of};
 pub(crate) use new_tenant::check_new_tenant;
-pub use status::{age, intent, locked_out, oldest, trouble, unchecked_intent, why_request_waits};
+pub use status::{age, intent, locked_out, trouble, unchecked_intent, why_request_waits};
 pub(crate) use status::{key_holders, why_paused};

@@ -93,7 +93,9 @@ pub fn locked_out(state: &State, tenant: &Tenant) -> Vec<PublicKey> {
 }
 
 pub(super) fn is_locked(state: &State, tenant: &Tenant) -> bool {
-    tenant.phase.binding().and_then(|binding| state.secret_key(binding.cluster)).is_some_and(|key| locked_out(state, tenant).contains(&key))
+    let key = tenant.phase.binding().and_then(|binding| state.secret_key(binding.cluster));
+    let repository = state.backups_of(tenant.id).and_then(|backups| backups.repository.as_ref());
+    key.zip(repository).is_some_and(|(key, repository)| repository.copy_for(key).is_none() && key_holders(state, tenant).contains(&key))
 }
 
 /// For how long a tenant may have written what no backup has; `None` if it should have no backups. `now` is the time of the wall clock.
@@ -115,13 +117,6 @@ pub fn age(state: &State, tenant: &Tenant, now: Timestamp) -> Option<Millis> {
     let is_of_last_sleep = stopped.and(slept).is_some_and(|slept| made.after(SLEEP_RECORDED_WITHIN) >= state.wall_clock(slept.time));
     let writes_since = woke.filter(|_| is_of_last_sleep).map(|woke| state.wall_clock(woke.time));
     Some(now.since(made.max(writes_since.unwrap_or_default())))
-}
-
-/// The highest [`age`] in the fleet, with its tenant.
-#[must_use]
-pub fn oldest(state: &State, now: Timestamp) -> Option<(Millis, Tenant)> {
-    let tenants = state.backed_up().filter_map(|id| state.tenant_by_id(id));
-    tenants.filter_map(|tenant| Some((age(state, &tenant, now)?, tenant))).max_by_key(|(age, _)| *age)
 }
 
 /// What a restore waits for, or what is wrong with a tenant's backups.
