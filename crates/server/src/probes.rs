@@ -9,6 +9,7 @@ use axum::response::IntoResponse;
 use axum::routing::get;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
+use tracing::error;
 
 use crate::expiry::Certificates;
 use crate::handle::Handle;
@@ -33,7 +34,11 @@ pub(crate) async fn serve(socket: TcpListener, probed: Probed, stop: Cancellatio
 async fn show_metrics(State(probed): State<Probed>) -> impl IntoResponse {
     probed.metrics.certificates(&probed.certificates.expiries());
     if let Ok(state) = probed.handle.read(false).await {
-        probed.metrics.scrape(&state, probed.history.watchers());
+        // This reads every tenant. On a thread of the runtime, it would hold up Raft's messages for long enough to cause an election.
+        let (metrics, watchers) = (Arc::clone(&probed.metrics), probed.history.watchers());
+        if let Err(error) = tokio::task::spawn_blocking(move || metrics.scrape(&state, watchers)).await {
+            error!(%error, "the metrics of the fleet cannot be computed");
+        }
     }
     ([(header::CONTENT_TYPE, "application/openmetrics-text; version=1.0.0; charset=utf-8")], probed.metrics.encode())
 }
