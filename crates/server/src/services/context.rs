@@ -17,6 +17,7 @@ use tracing::info;
 use uuid::Uuid;
 
 use super::schema_cache::SchemaCache;
+use super::turns;
 use crate::auth::Access;
 use crate::handle::{Handle, LastContacts, SubmitError};
 use crate::pages::Pins;
@@ -95,13 +96,13 @@ impl Context {
     /// # Errors
     /// `RESOURCE_EXHAUSTED` if too much of such work runs already, or the error that `work` returns.
     pub async fn heavy<T: Send + 'static>(&self, work: impl FnOnce() -> Result<T, ApiError> + Send + 'static) -> Result<T, ApiError> {
-        let permit = tokio::time::timeout(RETRY_SOON, Arc::clone(&self.heavy).acquire_owned()).await;
-        let Ok(Ok(permit)) = permit else {
+        let permits = async { (turns::for_heavy_work().await, Arc::clone(&self.heavy).acquire_owned().await) };
+        let Ok((turn, Ok(permit))) = tokio::time::timeout(RETRY_SOON, permits).await else {
             return Err(ApiError::overloaded("this server runs too many explanations, simulations and listings; try again", RETRY_SOON));
         };
         let done = tokio::task::spawn_blocking(move || {
             let answer = work();
-            drop(permit);
+            drop((turn, permit));
             answer
         });
         done.await.unwrap_or_else(|error| Err(ApiError::internal(error.to_string())))

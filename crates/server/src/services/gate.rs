@@ -11,11 +11,12 @@ use axum::http::header::CONTENT_TYPE;
 use axum::middleware::Next;
 use axum::response::Response;
 use roadstead_wire::errors::{self, ApiError, RETRY_SOON};
-use roadstead_wire::identity::IdentityError;
+use roadstead_wire::identity::{Caller, IdentityError};
 use tonic::{Code, Status};
 
 use super::context::Context;
 use super::login::Login;
+use super::turns::Turns;
 use crate::audit::{self, AuditLog};
 use crate::identity::ConnectionInfo;
 use crate::{auth, not_grpc};
@@ -47,13 +48,14 @@ const WITH_OWN_LIMIT: [&str; 3] =
 pub struct Gate {
     unary: Arc<AtomicUsize>,
     streams: Arc<AtomicUsize>,
+    turns: Turns,
     audit: AuditLog,
     context: Arc<Context>,
 }
 
 impl Gate {
     pub(super) fn new(audit: AuditLog, context: Arc<Context>) -> Self {
-        Self { unary: Arc::default(), streams: Arc::default(), audit, context }
+        Self { unary: Arc::default(), streams: Arc::default(), turns: Turns::new(MAX_UNARY), audit, context }
     }
 }
 
@@ -94,8 +96,9 @@ async fn pass_or_refuse(gate: &Gate, request: Request, next: Next) -> Response {
     if let Err(error) = admit(&request, &rpc) {
         return refuse(error);
     }
-    let caller = request.extensions().get::<ConnectionInfo>().and_then(|connection| connection.caller.as_ref().ok());
-    let Some(login) = caller.and_then(|caller| Login::of(&gate.context, caller)) else { return run(gate, &rpc, request, next).await };
+    let Some(login) = caller_of(&request).and_then(|caller| Login::of(&gate.context, caller)) else {
+        return run(gate, &rpc, request, next).await;
+    };
     // Boxed, so that other calls need no room for it.
     Box::pin(login.confine(run(gate, &rpc, request, next))).await.unwrap_or_else(refuse)
 }
@@ -105,26 +108,40 @@ async fn run(gate: &Gate, rpc: &str, request: Request, next: Next) -> Response {
     if WITH_OWN_LIMIT.contains(&rpc) {
         return with_details(next.run(request).await);
     }
-    let stream = STREAMS.contains(&rpc);
-    let permit = if stream { Permit::take(&gate.streams, MAX_STREAMS, "streams") } else { Permit::take(&gate.unary, MAX_UNARY, "calls") };
-    let permit = match permit {
-        Ok(permit) => permit,
-        Err(error) => return refuse(error),
-    };
-    if stream {
-        return with_details(next.run(request).await).map(|body| axum::body::Body::new(CountedBody { body, _permit: permit }));
+    if STREAMS.contains(&rpc) {
+        return match Permit::take(&gate.streams, MAX_STREAMS, "streams") {
+            Ok(permit) => with_details(next.run(request).await).map(|body| axum::body::Body::new(CountedBody { body, _permit: permit })),
+            Err(error) => refuse(error),
+        };
     }
     let Some(limit) = request.headers().get("grpc-timeout").and_then(|value| parse_timeout(value.to_str().ok()?)) else {
-        return with_details(next.run(request).await);
+        return run_unary(gate, request, next).await.unwrap_or_else(refuse);
     };
-    match tokio::time::timeout(limit - (limit / MARGIN_PART).min(MAX_MARGIN), next.run(request)).await {
-        Ok(response) => with_details(response),
+    match tokio::time::timeout(limit - (limit / MARGIN_PART).min(MAX_MARGIN), run_unary(gate, request, next)).await {
+        Ok(response) => response.unwrap_or_else(refuse),
         Err(_) => refuse(ApiError::new(
             Code::DeadlineExceeded,
             "DEADLINE_EXCEEDED",
             "the caller's deadline has passed, and it is unknown whether the change was made: retry with the same request id",
         )),
     }
+}
+
+/// A call that waits for its caller's turn does not count yet, so one caller's queue cannot use the limit up.
+async fn run_unary(gate: &Gate, request: Request, next: Next) -> Result<Response, ApiError> {
+    let caller = caller_of(&request).cloned();
+    let call = async {
+        let _permit = Permit::take(&gate.unary, MAX_UNARY, "calls")?;
+        Ok(with_details(next.run(request).await))
+    };
+    match caller {
+        Some(caller) => gate.turns.run(&caller.principal, call).await?,
+        None => call.await,
+    }
+}
+
+fn caller_of(request: &Request) -> Option<&Arc<Caller>> {
+    request.extensions().get::<ConnectionInfo>()?.caller.as_ref().ok()
 }
 
 fn admit(request: &Request, rpc: &str) -> Result<(), ApiError> {

@@ -2,8 +2,8 @@
 //!
 //! A service checks a request, converts it, submits it to the replica through the [`Handle`], and converts the answer. Services make no decisions.
 //! Modules in reading order:
-//! - for all services: [`gate`] (authorisation, concurrency limits, deadlines), `login`, [`context`] (shared data), `change` (the first
-//!   steps of calls that change something), [`dry_run`], [`listing`] (pages), `schema_cache`, `sleep`, `class_checks` and `sizes` (of messages),
+//! - for all services: [`gate`] (authorisation, concurrency limits, deadlines), `login`, `turns` (of callers), [`context`] (shared data), `change`
+//!   (the first steps of calls that change something), [`dry_run`], [`listing`] (pages), `schema_cache`, `sleep`, `class_checks` and `sizes` (of messages),
 //! - `PlacementService`: [`placement`], `owners`, `tenant_changes`, `place_request` and [`place_stream`], `tenant_reads`, `diff`, `waiting`,
 //!   `watch_route`,
 //! - `SecretService`: [`secret`],
@@ -20,6 +20,7 @@
 
 mod sizes;
 mod login;
+mod turns;
 pub mod gate;
 pub mod context;
 mod change;
