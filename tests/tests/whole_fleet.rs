@@ -20,7 +20,7 @@ async fn a_fleet_sleeps_rolls_out_drains_and_rebalances_through_the_loss_of_all_
         Ok(())
     })
     .await?;
-    fleet.begin_operations(Duration::from_secs(1)).await?;
+    fleet.begin_operations("25%,100%", Duration::from_secs(1)).await?;
 
     let (leader, killed) = (fleet.group.leader().await?, Instant::now());
     fleet.group.kill(leader)?;

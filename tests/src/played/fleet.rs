@@ -192,14 +192,14 @@ impl PlayedFleet {
         Ok(counted.max(u64::from(self.size.tenants).saturating_sub(has_slept)))
     }
 
-    /// Begins a roll-out to all tenants and the drain of [`DRAINED`], and turns the rebalancer on.
+    /// Begins a roll-out in these cohorts and the drain of [`DRAINED`], and turns the rebalancer on.
     ///
     /// # Errors
     /// If a command fails.
-    pub async fn begin_operations(&self, observation: Duration) -> Result<()> {
+    pub async fn begin_operations(&self, cohorts: &str, observation: Duration) -> Result<()> {
         let observation = format!("{}ms", observation.as_millis());
-        self.apply(&[document("Policy", "default", json!({"plans": {"rebalancer": {"mode": "apply", "every": "1m"}}}))]).await?;
-        self.run(&["rollout", &format!("{CLASS}@{NEXT_VERSION}"), "--observe", &observation]).await?;
+        self.apply(&[document("Policy", "default", json!({"plans": {"rebalancer": {"mode": "apply", "every": observation}}}))]).await?;
+        self.run(&["rollout", &format!("{CLASS}@{NEXT_VERSION}"), "--cohort", cohorts, "--observe", &observation]).await?;
         self.run(&["drain", &self.clusters[DRAINED].name(), "--soak", &observation]).await.map(drop)
     }
 

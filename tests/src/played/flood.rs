@@ -16,7 +16,7 @@ use crate::fleet::{Placements, request_id};
 use crate::tenants::Placing;
 
 /// The number of calls in progress.
-const AT_A_TIME: usize = 1_000;
+const AT_A_TIME: u64 = 1_000;
 /// The number of connections to each replica.
 const CONNECTIONS: usize = 4;
 /// The name in the certificate of the client that floods.
@@ -25,11 +25,11 @@ const CLIENT: &str = "flood";
 /// What the caller sends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Kind {
-    /// A client reads one tenant.
+    /// A client reads tenants, one in each call.
     Reads,
     /// A client lists tenants with a filter for which the service reads all of them.
     Lists,
-    /// A client changes a label of one tenant.
+    /// A client changes labels, of one tenant in each call.
     Writes,
     /// An agent reports a capacity that differs each time.
     Reports,
@@ -57,11 +57,12 @@ impl Flood {
         let replicas = fleet.group.replicas.iter().flat_map(|replica| [replica.number; CONNECTIONS]);
         let channels = replicas.map(|number| fleet.group.channel(number, &stem)).collect::<Result<Vec<_>>>()?;
         let (answered, mut callers) = (Arc::new(AtomicU64::new(0)), JoinSet::new());
-        for channel in channels.into_iter().cycle().take(AT_A_TIME) {
+        for (tenant, channel) in (0..AT_A_TIME).zip(channels.into_iter().cycle()) {
             let (answered, uid) = (Arc::clone(&answered), cluster.uid());
+            let name = Placements::new("first").name(tenant);
             callers.spawn(async move {
                 loop {
-                    let is_answered = call(kind, channel.clone(), &uid, answered.load(Ordering::Relaxed)).await.is_ok();
+                    let is_answered = call(kind, channel.clone(), name.clone(), &uid, answered.load(Ordering::Relaxed)).await.is_ok();
                     answered.fetch_add(u64::from(is_answered), Ordering::Relaxed);
                 }
             });
@@ -76,8 +77,7 @@ impl Flood {
     }
 }
 
-async fn call(kind: Kind, channel: Channel, cluster_uid: &str, number: u64) -> Result<(), Status> {
-    let name = Placements::new("first").name(1);
+async fn call(kind: Kind, channel: Channel, name: String, cluster_uid: &str, number: u64) -> Result<(), Status> {
     match kind {
         Kind::Reads => Placing::new(channel).get_tenant(v1::GetTenantRequest { name, ..Default::default() }).await.map(drop),
         Kind::Lists => {

@@ -6,10 +6,11 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, ensure};
 use roadstead_api::v1;
+use roadstead_api::v1::watch_event::{Object, Type};
 use roadstead_client::follow::{Follow, WatchUpdate};
-use roadstead_client::{Client, send};
+use roadstead_client::{Client, Error, send};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -20,6 +21,8 @@ use crate::process::until;
 
 /// The number of callers that watch all tenants.
 pub const WATCHERS: usize = 20;
+/// The beginning of the names of new tenants.
+const SIGN_UPS: &str = "sign-up";
 /// There is one sign-up for this number of wakes.
 const WAKES_PER_SIGN_UP: f64 = 10.0;
 /// The pause between two reads of one tenant.
@@ -71,8 +74,7 @@ impl Traffic {
         for number in 0..WATCHERS {
             let (watcher, seen) = (fleet.client("viewer-test")?, Arc::default());
             (0..number).for_each(|_| watcher.advance());
-            let request = v1::WatchRequest { kinds: vec![v1::WatchKind::Tenant.into()], after, ..Default::default() };
-            traffic.watchers.spawn(watch(Follow::new(watcher, request), Arc::clone(&seen)));
+            traffic.watchers.spawn(watch(watcher, after, Arc::clone(&seen)));
             traffic.watched.push(seen);
         }
         let wake_every = fleet.size.idle.div_f64(f64::from(fleet.size.tenants) * AWAKE_SHARE);
@@ -82,7 +84,7 @@ impl Traffic {
             clusters[cluster as usize % clusters.len()].request(tenant as usize);
             async { Ok(()) }
         });
-        let (placements, acknowledged, caller) = (Placements::new("sign-up"), fleet.acknowledged.clone(), client.clone());
+        let (placements, acknowledged, caller) = (Placements::new(SIGN_UPS), fleet.acknowledged.clone(), client.clone());
         traffic.repeat(Some(Call::Place), wake_every.mul_f64(WAKES_PER_SIGN_UP), move |number| {
             let (request, acknowledged, client) = (placements.request(number), acknowledged.clone(), caller.clone());
             async move { acknowledged.place(&client, request).await }
@@ -151,14 +153,25 @@ impl Traffic {
     }
 }
 
-async fn watch(mut follow: Follow, seen: Arc<Mutex<BTreeSet<String>>>) -> Result<()> {
+/// Adds the sign-ups after a revision to `seen`. Replicas that have all restarted may lack the earlier changes. The watch then begins again.
+async fn watch(client: Client, after: Option<v1::Revision>, seen: Arc<Mutex<BTreeSet<String>>>) -> Result<()> {
+    let request = v1::WatchRequest { kinds: vec![v1::WatchKind::Tenant.into()], ..Default::default() };
+    let mut follow = Follow::new(client.clone(), v1::WatchRequest { after, ..request.clone() });
     loop {
-        let WatchUpdate::Event(_, event) = follow.next().await? else { continue };
-        if event.r#type() == v1::watch_event::Type::Added
-            && let Some(v1::watch_event::Object::Tenant(tenant)) = event.object
-            && !lock(&seen).insert(tenant.name.clone())
-        {
-            bail!("a watcher sees the creation of {} twice", tenant.name);
+        let event = match follow.next().await {
+            Ok(WatchUpdate::Event(_, event)) => event,
+            Ok(WatchUpdate::InitialStateComplete(_) | WatchUpdate::InitialStateRestarted) => continue,
+            Err(Error::Compacted(_)) => {
+                follow = Follow::new(client.clone(), v1::WatchRequest { with_initial_state: true, ..request.clone() });
+                continue;
+            }
+            Err(error) => return Err(error.into()),
+        };
+        let kind = event.r#type();
+        let Some(Object::Tenant(tenant)) = event.object else { continue };
+        if matches!(kind, Type::Added | Type::Initial) && tenant.name.starts_with(SIGN_UPS) {
+            let is_new = lock(&seen).insert(tenant.name.clone());
+            ensure!(is_new || kind == Type::Initial, "a watcher sees the creation of {} twice", tenant.name);
         }
     }
 }

@@ -26,6 +26,8 @@ const TENANTS_PER_CLUSTER: u32 = 667;
 const TENANT_CAP: u32 = 1_000;
 /// The smaller fleet has this part of the tenants.
 const SCALE: u32 = 10;
+/// One roll-out takes at most 100,000 tenants, and sign-ups have added to the fleet.
+const COHORTS: &str = "5%,25%,95%";
 /// How long the tenants of a cohort must stay ready, and how long a move's old volumes stay.
 const OBSERVATION: Duration = Duration::from_secs(10);
 /// The pause between two lines of progress while the fleet settles.
@@ -93,7 +95,7 @@ async fn measure(settings: &Settings, engines: &Handle, floods: &Handle) -> Resu
     let period = Duration::from_secs(settings.seconds);
     let (mut fleet, traffic) = settled(settings, settings.tenants, engines).await?;
     let floods = faults::floods(&fleet, &traffic, &settings.floods, period / 3, floods).await?;
-    fleet.begin_operations(OBSERVATION).await?;
+    fleet.begin_operations(COHORTS, OBSERVATION).await?;
     let costs = Costs::measure(&mut fleet, &traffic, period).await?;
     let outages = faults::outages(&mut fleet, &traffic, costs.slowest_call).await?;
     traffic.stop(&fleet).await?;
@@ -108,7 +110,7 @@ async fn measure(settings: &Settings, engines: &Handle, floods: &Handle) -> Resu
     let mut tenth = None;
     if !settings.alone {
         let (mut fleet, traffic) = settled(settings, settings.tenants / SCALE, engines).await?;
-        fleet.begin_operations(OBSERVATION).await?;
+        fleet.begin_operations(COHORTS, OBSERVATION).await?;
         let small = Costs::measure(&mut fleet, &traffic, period).await?;
         traffic.stop(&fleet).await?;
         fleet.verify().await?;
