@@ -130,8 +130,8 @@ async fn run(gate: &Gate, rpc: &str, request: Request, next: Next) -> Response {
 /// A call that waits for its caller's turn does not count yet, so one caller's queue cannot use the limit up.
 async fn run_unary(gate: &Gate, request: Request, next: Next) -> Result<Response, ApiError> {
     // A portal asks for the tokens once a second. That alone must not make its only busy caller take turns.
-    let is_poll = |caller: &Caller| caller.through_portal && request.uri().path() == "/roadstead.v1.TokenService/ListTokens";
-    let caller = caller_of(&request).filter(|caller| !is_poll(caller)).cloned();
+    let lists_tokens = request.uri().path() == "/roadstead.v1.TokenService/ListTokens";
+    let caller = caller_of(&request).filter(|caller| !(caller.through_portal && lists_tokens)).cloned();
     let call = async {
         let _permit = Permit::take(&gate.unary, MAX_UNARY, "calls")?;
         Ok(with_details(next.run(request).await))
