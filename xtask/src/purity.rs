@@ -111,6 +111,7 @@ const DIRECTION: [(&str, &[&str]); 21] = [
             "roadstead-gate",
             "roadstead-mover",
             "roadstead-replay",
+            "roadstead-seal",
             "roadstead-server",
             "roadstead-wire",
         ],

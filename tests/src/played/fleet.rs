@@ -22,7 +22,7 @@ use crate::{cli, tenants};
 pub const REPLICAS: usize = 3;
 /// The version that the roll-out brings.
 pub const NEXT_VERSION: &str = "1.1.0";
-/// The cluster that stays at its cap, so that its loss is as large as possible.
+/// The cluster that begins at its cap, so that its loss is as large as possible.
 pub const FULL: usize = 0;
 /// The cluster that begins at its cap and above its high-water mark, so that the rebalancer has work.
 pub const CROWDED: usize = 1;
@@ -69,7 +69,7 @@ impl Acknowledged {
 pub struct PlayedFleet {
     pub size: Size,
     pub clusters: Vec<PlayedCluster>,
-    /// The agent of each cluster that is not lost, by the cluster's number.
+    /// The agent of each cluster, by the cluster's number.
     pub agents: BTreeMap<usize, PlayedAgent>,
     pub witness: Witness,
     pub acknowledged: Acknowledged,

@@ -136,12 +136,14 @@ impl Loss {
     }
 }
 
-/// Ends the agent of the fullest cluster, and plans its failover.
-pub(super) async fn lose_cluster(fleet: &mut PlayedFleet) -> Result<Loss> {
-    fleet.agents.remove(&FULL);
+/// Plans the failover of the fullest cluster. The plan is stored, and not applied.
+pub(super) async fn plan_loss(fleet: &PlayedFleet) -> Result<Loss> {
     let began = Instant::now();
     let plan = fleet.run(&["plan", "failover", &fleet.clusters[FULL].name(), "-o", "name"]).await?;
     let plan_s = began.elapsed().as_secs_f64();
     let name = plan.trim().strip_prefix("plan/").with_context(|| format!("`plan failover` prints {plan:?}"))?;
-    Ok(Loss { tenants: fleet.client("admin-test")?.plan(name).await?.totals.map_or(0, |totals| totals.moves + totals.staying), plan_s })
+    let totals = fleet.client("admin-test")?.plan(name).await?.totals.context("the plan has no totals")?;
+    let loss = Loss { tenants: totals.moves, plan_s };
+    eprintln!("{}", serde_json::to_string(&loss)?);
+    Ok(loss)
 }

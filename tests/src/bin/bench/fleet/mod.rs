@@ -94,13 +94,13 @@ async fn serve(settings: &Settings, engines: &Handle) -> Result<()> {
 async fn measure(settings: &Settings, engines: &Handle, floods: &Handle) -> Result<Report> {
     let period = Duration::from_secs(settings.seconds);
     let (mut fleet, traffic) = settled(settings, settings.tenants, engines).await?;
+    let loss = faults::plan_loss(&fleet).await?;
     let floods = faults::floods(&fleet, &traffic, &settings.floods, period / 3, floods).await?;
     fleet.begin_operations(COHORTS, OBSERVATION).await?;
     let costs = Costs::measure(&mut fleet, &traffic, period).await?;
     let outages = faults::outages(&mut fleet, &traffic, costs.slowest_call).await?;
     traffic.stop(&fleet).await?;
     fleet.verify().await?;
-    let loss = faults::lose_cluster(&mut fleet).await?;
     drop(fleet);
 
     let mut checks = costs.checks(settings.idle, settings.tenants);
