@@ -198,7 +198,7 @@ impl PlayedFleet {
     /// If a command fails.
     pub async fn begin_operations(&self, cohorts: &str, observation: Duration) -> Result<()> {
         let observation = format!("{}ms", observation.as_millis());
-        self.apply(&[document("Policy", "default", json!({"plans": {"rebalancer": {"mode": "apply", "every": observation}}}))]).await?;
+        self.apply(&[document("Policy", "default", json!({"plans": {"rebalancer": {"mode": "apply", "every": "10s"}}}))]).await?;
         self.run(&["rollout", &format!("{CLASS}@{NEXT_VERSION}"), "--cohort", cohorts, "--observe", &observation]).await?;
         self.run(&["drain", &self.clusters[DRAINED].name(), "--soak", &observation]).await.map(drop)
     }
