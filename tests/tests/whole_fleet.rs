@@ -14,12 +14,12 @@ const SIZE: Size = Size { tenants: 100, clusters: 6, tenant_cap: 30, idle: Durat
 #[tokio::test(flavor = "multi_thread")]
 async fn a_fleet_sleeps_rolls_out_drains_and_rebalances_through_the_loss_of_all_replicas() -> Result<()> {
     let mut fleet = PlayedFleet::start(SIZE, Options::default(), &Handle::current()).await?;
-    let traffic = Traffic::start(&fleet).await?;
     until("every tenant has slept, and has a backup", || async {
         ensure!(fleet.unsettled().await? == 0);
         Ok(())
     })
     .await?;
+    let traffic = Traffic::start(&fleet).await?;
     fleet.begin_operations("25%,100%", Duration::from_secs(1)).await?;
 
     let (leader, killed) = (fleet.group.leader().await?, Instant::now());
