@@ -29,3 +29,5 @@ mod digests;
 mod clock;
 mod election_timeout;
 mod messages;
+
+pub use messages::is_heartbeat;

@@ -93,6 +93,16 @@ impl PeerMessage {
     }
 }
 
+/// Whether an encoded message is a heartbeat, or the answer to one. A driver may send such a message again to show that its replica is alive.
+#[must_use]
+pub fn is_heartbeat(encoded: &[u8]) -> bool {
+    /// Longer messages have entries, and are not decoded.
+    const MAX_BYTES: usize = 192;
+    let body = encoded.get(HEADER_BYTES..).filter(|_| encoded.len() <= MAX_BYTES && encoded[0] == KIND_RAFT);
+    let message = body.and_then(|body| Message::parse_from_bytes(body).ok());
+    message.is_some_and(|message| matches!(message.get_msg_type(), MessageType::MsgHeartbeat | MessageType::MsgHeartbeatResponse))
+}
+
 /// Description of a snapshot on disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SnapshotInfo {
@@ -214,6 +224,19 @@ fn check_append(message: &Message) -> Result<(), String> {
 mod tests {
     use super::*;
     use raft::eraftpb::Entry;
+
+    #[test]
+    fn only_heartbeats_and_their_answers_may_be_repeated() {
+        let of_type = |kind| {
+            let mut message = Message { to: u64::MAX, from: u64::MAX, term: MAX_NUMBER, commit: MAX_NUMBER, ..Message::default() };
+            message.set_msg_type(kind);
+            message.context = vec![7; 32].into();
+            is_heartbeat(&PeerMessage::Raft(Box::new(message)).encode(GroupId(1)))
+        };
+        let kinds = [MessageType::MsgHeartbeat, MessageType::MsgHeartbeatResponse, MessageType::MsgAppend, MessageType::MsgRequestVote];
+        assert_eq!(kinds.map(of_type), [true, true, false, false]);
+        assert!(!is_heartbeat(&[]) && !is_heartbeat(&PeerMessage::Removed.encode(GroupId(1))));
+    }
 
     const GROUP: GroupId = GroupId(99);
     const RECEIVER: Receiver = Receiver { id: MemberId(1), last_index: 10, leading_term: Some(5) };

@@ -3,7 +3,7 @@
 //! All other code sends messages to the thread through one channel. The thread never waits for a disk, because separate threads write the log and
 //! snapshots. The thread never waits for a peer, because a full queue drops its oldest messages. Modules in reading order: [`answer`] (results for
 //! callers), [`message`] (the channel's messages), `routing` (requests without an answer), `reads` (linearizable reads), `group_changes`, `publisher`
-//! (frozen states and subscriptions), `removal_check` (of members), [`disk`] (the threads that write).
+//! (frozen states and subscriptions), `removal_check` (of members), `pulse` (heartbeats during long steps), [`disk`] (the threads that write).
 
 pub mod answer;
 pub mod message;
@@ -12,6 +12,7 @@ mod reads;
 mod group_changes;
 mod removal_check;
 mod publisher;
+mod pulse;
 pub mod disk;
 
 use std::sync::Arc;
@@ -31,6 +32,7 @@ use self::disk::{Disk, SnapshotJob};
 use self::group_changes::{GroupChanges, PendingChange};
 use self::message::{GroupChange, ToDriver};
 use self::publisher::Publisher;
+use self::pulse::Pulse;
 use self::reads::ReadQueue;
 use self::routing::{Leader, Router};
 use crate::config::TICK_MS;
@@ -91,6 +93,7 @@ struct Driver {
     reads: ReadQueue,
     group_changes: GroupChanges,
     publisher: Publisher,
+    pulse: Pulse,
     /// Raft messages that were received in this round, by peer.
     received: Vec<(MemberId, FeatureLevel, Vec<Vec<u8>>)>,
     started: Instant,
@@ -99,11 +102,11 @@ struct Driver {
     exit: Option<ReplicaExit>,
 }
 
-/// Starts the driver thread. `exited` receives the reason when the thread ends.
+/// Starts the driver thread. Needs the caller's runtime. `exited` receives the reason when the thread ends.
 pub(crate) fn spawn(parts: Parts, exited: oneshot::Sender<ReplicaExit>) -> std::io::Result<std::thread::JoinHandle<()>> {
     let Parts { replica, group, log_backend, inbox, disk, peers, raft_status, waiting, metrics, sender } = parts;
     let disk = Disk::start(disk.log, disk.snapshots, &sender, &metrics)?;
-    let now = Instant::now();
+    let (now, links) = (Instant::now(), Arc::clone(&peers));
     let driver = Driver {
         replica,
         group,
@@ -118,6 +121,7 @@ pub(crate) fn spawn(parts: Parts, exited: oneshot::Sender<ReplicaExit>) -> std::
         reads: ReadQueue::default(),
         group_changes: GroupChanges::default(),
         publisher: Publisher::default(),
+        pulse: Pulse::start(move || links.repeat_heartbeats()),
         received: Vec::new(),
         started: now,
         next_tick: now,
@@ -138,6 +142,7 @@ impl Driver {
             self.submit_requests();
             self.confirm_reads();
             self.tick();
+            self.pulse.beat();
             if let Some(exit) = self.exit.take() {
                 self.stop(&exit);
                 return exit;

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use futures::{Stream, StreamExt};
 use roadstead_api::internal::replica_service_client::ReplicaServiceClient;
 use roadstead_api::internal::{ExchangeRequest, ForwardRequest, Forwarded};
+use roadstead_consensus::is_heartbeat;
 use roadstead_consensus::member::MemberId;
 use roadstead_core::codec;
 use roadstead_core::model::{ClusterId, Request};
@@ -54,6 +55,8 @@ struct Outgoing {
     connection: u64,
     messages: VecDeque<Vec<u8>>,
     bytes: usize,
+    /// The last heartbeat, or answer to a heartbeat, that was queued.
+    heartbeat: Option<Vec<u8>>,
     forwards: VecDeque<(u64, Arc<Request>)>,
     /// Clusters whose agents have reported to this replica.
     contacts: Vec<ClusterId>,
@@ -102,7 +105,9 @@ impl Link {
 
     /// Queues Raft messages. Returns false if older messages were dropped because the queue was full.
     pub(super) fn send(&self, messages: Vec<Vec<u8>>) -> bool {
+        let heartbeat = messages.iter().rfind(|message| is_heartbeat(message)).cloned();
         let mut outgoing = self.lock();
+        outgoing.heartbeat = heartbeat.or(outgoing.heartbeat.take());
         outgoing.bytes += messages.iter().map(Vec::len).sum::<usize>();
         outgoing.messages.extend(messages);
         let mut kept_all = true;
@@ -114,6 +119,16 @@ impl Link {
         drop(outgoing);
         self.has_messages.notify_one();
         kept_all
+    }
+
+    /// Does nothing while other messages wait, because they show the peer the same.
+    pub(super) fn repeat_heartbeat(&self) {
+        let outgoing = self.lock();
+        let heartbeat = outgoing.heartbeat.clone().filter(|_| outgoing.messages.is_empty());
+        drop(outgoing);
+        if let Some(heartbeat) = heartbeat {
+            self.send(vec![heartbeat]);
+        }
     }
 
     /// Queues requests. [`crate::handle::MAX_WAITING`] limits their number.

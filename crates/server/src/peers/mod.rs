@@ -131,6 +131,11 @@ impl Peers {
         }
     }
 
+    /// Queues the last heartbeat, or answer to a heartbeat, for each peer again.
+    pub(crate) fn repeat_heartbeats(&self) {
+        self.lock().open.values().for_each(|link| link.repeat_heartbeat());
+    }
+
     /// Queues requests for the leader.
     pub(crate) fn forward(&self, to: MemberId, requests: Vec<(u64, Arc<Request>)>) {
         match self.link(to) {
