@@ -23,6 +23,9 @@ pub struct Config {
     pub snapshot_every_entries: u64,
     /// Size of log entries after which a new snapshot is taken, in bytes.
     pub snapshot_every_bytes: u64,
+    /// Number of changed objects after which a new snapshot is taken. A short entry can change hundreds of tenants, and a restart repeats
+    /// each change. A larger state waits for as many changes as it has tenants, because its snapshots take longer.
+    pub snapshot_every_changes: u64,
     /// Number of entries that stay in the log although the newest snapshot contains them. A restarted peer can catch up from these entries
     /// without fetching a snapshot.
     pub kept_entries: u64,
@@ -50,6 +53,7 @@ impl Default for Config {
             max_entry_bytes: 1 << 20,
             snapshot_every_entries: 50_000,
             snapshot_every_bytes: 512 << 20,
+            snapshot_every_changes: u64::MAX,
             kept_entries: 10_000,
             supported_level: SUPPORTED_LEVEL,
             digest_every: 4_096,

@@ -61,6 +61,8 @@ pub(crate) struct SnapshotTransfers {
     pub(crate) taking: Option<SnapshotInfo>,
     /// Size of the entries that were applied since the newest snapshot, in bytes.
     pub(crate) bytes_since: u64,
+    /// Number of objects that these entries have changed.
+    pub(crate) changes_since: u64,
     fetching: Option<Fetching>,
     fetched: Option<Fetched>,
     offered: BTreeMap<MemberId, OfferedTo>,

@@ -165,6 +165,17 @@ fn a_member_that_missed_many_entries_catches_up_by_snapshot() {
 }
 
 #[test]
+fn many_changes_in_few_entries_cause_a_snapshot() {
+    for (snapshot_every_changes, is_taken) in [(u64::MAX, false), (5, true)] {
+        let mut group = TestGroup::new(Config { snapshot_every_entries: u64::MAX, snapshot_every_changes, ..small_config() });
+        let leader = group.until_leader();
+        (1..=10).for_each(|n| _ = group.done(leader, write("a", n, n)));
+        group.deliver_all();
+        assert_eq!(!group.nodes[&leader].disk.snapshots.is_empty() || !group.files.is_empty(), is_taken);
+    }
+}
+
+#[test]
 fn a_snapshot_that_cannot_be_fetched_is_offered_again() {
     let mut group = TestGroup::with_voters(1, small_config());
     let leader = group.leader().unwrap();

@@ -43,6 +43,8 @@ const MAX_BATCH: usize = 1024;
 const MAX_ENTRY_BYTES: usize = 1 << 20;
 /// The number of entries between two comparisons of the replicas' state digests.
 const DIGEST_EVERY: u64 = 10_000;
+/// See [`Config::snapshot_every_changes`]. A restart repeats this number of changes in a few seconds.
+const SNAPSHOT_EVERY_CHANGES: u64 = 100_000;
 /// How long the transfer of leadership may take during a shutdown: a few elections.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a shutdown waits for calls in progress.
@@ -270,6 +272,7 @@ fn replica_config(tuning: &Tuning) -> Config {
         max_entry_bytes: MAX_ENTRY_BYTES,
         snapshot_every_entries: tuning.snapshot_every_entries,
         snapshot_every_bytes: tuning.snapshot_every_bytes,
+        snapshot_every_changes: tuning.snapshot_every_entries.max(SNAPSHOT_EVERY_CHANGES),
         supported_level: tuning.supported_level,
         digest_every: DIGEST_EVERY,
         nonce: rand::random(),

@@ -110,6 +110,7 @@ impl Replica {
     fn report_applied(&mut self, index: u64, applied: &Arc<Applied>, batch: &Batch, own: bool) {
         let time = self.state().time();
         self.clock.saw(time, self.now);
+        self.snapshots.changes_since += applied.changes.len() as u64;
         self.outputs.push(Output::Applied { index, time, applied: Arc::clone(applied) });
         if let Some(leadership) = &mut self.leadership {
             leadership.entry_applied(&self.machine.state, batch, applied, own, time);

@@ -76,7 +76,7 @@ impl Replica {
         };
         self.machine.replace(*fetched.state, fetched.info.membership.clone());
         self.raw.mut_store().restart_after(fetched.info);
-        self.snapshots.bytes_since = 0;
+        (self.snapshots.bytes_since, self.snapshots.changes_since) = (0, 0);
         self.begins_after = Some(index);
         let (revision, time) = (self.state().revision(), self.state().time());
         self.clock.saw(time, self.now);
@@ -92,7 +92,9 @@ impl Replica {
         }
         let index = self.state().revision().index;
         let grown = index - self.raw.store().snapshot_info().index;
-        let large = grown >= self.config.snapshot_every_entries || self.snapshots.bytes_since >= self.config.snapshot_every_bytes;
+        let large = grown >= self.config.snapshot_every_entries
+            || self.snapshots.bytes_since >= self.config.snapshot_every_bytes
+            || self.snapshots.changes_since >= self.config.snapshot_every_changes.max(self.state().tenant_count() as u64);
         if grown == 0 || !(wanted || large) {
             return;
         }
@@ -105,7 +107,7 @@ impl Replica {
             state.forget_requests();
         }
         self.snapshots.taking = Some(SnapshotInfo { term, index, membership: membership.clone() });
-        self.snapshots.bytes_since = 0;
+        (self.snapshots.bytes_since, self.snapshots.changes_since) = (0, 0);
         self.outputs.push(Output::TakeSnapshot { term, index, membership, state });
     }
 
