@@ -24,10 +24,11 @@ const HEAVY_AT_A_TIME: usize = 2;
 const TURN_LASTS: Duration = Duration::from_millis(100);
 /// A caller counts as active for this time after its last call has begun.
 const ACTIVE_FOR: Duration = Duration::from_secs(2);
-/// A caller with more calls than this floods the replica. Roadstead's own commands send no more at a time.
+/// A caller with more calls than this floods the replica. Roadstead's own commands send no more at a time. The flood lasts until none of
+/// the caller's calls waits for a turn.
 const FLOOD_CALLS: usize = 256;
-/// In a flood, each turn begins with this pause. It leaves the caller up to 160 calls a second.
-const FLOOD_PAUSE: Duration = Duration::from_millis(50);
+/// In a flood, each turn begins with this pause. It leaves the caller up to 40 calls a second.
+const FLOOD_PAUSE: Duration = Duration::from_millis(200);
 /// In a flood, a turn for heavy work lasts at least this long.
 const FLOOD_HEAVY_LASTS: Duration = Duration::from_secs(5);
 
@@ -60,17 +61,18 @@ struct Queue {
     calls: AtomicUsize,
     turns: Semaphore,
     heavy_turns: Arc<Semaphore>,
-    is_logged: AtomicBool,
+    /// It changes under the same lock.
+    is_flooded: AtomicBool,
 }
 
 impl Queue {
     fn new() -> Self {
         let (turns, heavy_turns) = (Semaphore::new(CALLS_AT_A_TIME), Arc::new(Semaphore::new(HEAVY_AT_A_TIME)));
-        Self { calls: AtomicUsize::new(0), turns, heavy_turns, is_logged: AtomicBool::new(false) }
+        Self { calls: AtomicUsize::new(0), turns, heavy_turns, is_flooded: AtomicBool::new(false) }
     }
 
     fn is_flooded(&self) -> bool {
-        self.calls.load(Ordering::Relaxed) > FLOOD_CALLS
+        self.is_flooded.load(Ordering::Relaxed)
     }
 }
 
@@ -121,7 +123,7 @@ impl Turns {
             return Err(ApiError::overloaded(message, RETRY_SOON));
         }
         queue.calls.store(calls + 1, Ordering::Relaxed);
-        if queue.is_flooded() && !queue.is_logged.swap(true, Ordering::Relaxed) {
+        if calls >= FLOOD_CALLS && !queue.is_flooded.swap(true, Ordering::Relaxed) {
             warn!(%caller, limit = FLOOD_CALLS, "a caller has too many calls in progress, and is slowed until it has fewer");
         }
         Ok(Some(Queued { turns: self, caller, queue: Arc::clone(queue) }))
@@ -135,7 +137,9 @@ impl Turns {
 impl Drop for Queued<'_> {
     fn drop(&mut self) {
         let mut callers = self.turns.lock();
-        if self.queue.calls.fetch_sub(1, Ordering::Relaxed) == 1 {
+        let left = self.queue.calls.fetch_sub(1, Ordering::Relaxed) - 1;
+        self.queue.is_flooded.fetch_and(left > CALLS_AT_A_TIME, Ordering::Relaxed);
+        if left == 0 {
             callers.queues.remove(self.caller);
         }
     }
@@ -226,13 +230,15 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_flood_pauses_until_it_has_few_enough_calls() {
-        const EXCESS: usize = 10 * CALLS_AT_A_TIME;
+    async fn a_flood_pauses_until_none_of_its_calls_waits() {
         let (turns, flood) = (Turns::new(usize::MAX), caller("flood"));
-        call_of_other(&turns).await;
-        let (start, call) = (Instant::now(), || tokio::time::sleep(Duration::from_millis(1)));
-        futures::future::try_join_all((0..FLOOD_CALLS + EXCESS).map(|_| turns.run(&flood, call()))).await.unwrap();
-        assert!((5 * FLOOD_PAUSE..=12 * FLOOD_PAUSE).contains(&start.elapsed()), "{:?}", start.elapsed());
+        let (all_turns, call) = ((FLOOD_CALLS / CALLS_AT_A_TIME) as u32, || tokio::time::sleep(Duration::from_millis(1)));
+        for (calls, pauses) in [(FLOOD_CALLS + 1, all_turns - 2..all_turns + 1), (FLOOD_CALLS, 0..1)] {
+            call_of_other(&turns).await;
+            let start = Instant::now();
+            futures::future::try_join_all((0..calls).map(|_| turns.run(&flood, async { call().await }))).await.unwrap();
+            assert!((pauses.start * FLOOD_PAUSE..pauses.end * FLOOD_PAUSE).contains(&start.elapsed()), "{:?}", start.elapsed());
+        }
     }
 
     #[tokio::test(start_paused = true)]
