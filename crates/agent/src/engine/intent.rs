@@ -174,8 +174,9 @@ impl ReceivedIntent {
         self.follow_stores();
         let with_secrets = self.tenants.values().map(|tenant| &tenant.intent).filter(|intent| !intent.secrets.given.is_empty());
         let opened: BTreeMap<TenantId, DesiredTenant> = with_secrets.map(|intent| (intent.id, self.render(intent.clone()))).collect();
-        let changed = opened.keys().copied().collect();
+        let changed: BTreeSet<TenantId> = opened.keys().copied().collect();
         self.tenants.extend(opened);
+        changed.iter().for_each(|id| self.copy_to_cluster(*id));
         changed
     }
 
@@ -272,7 +273,7 @@ impl ReceivedIntent {
         if std::mem::take(&mut self.is_first) {
             gone.extend(self.tenants.keys().filter(|id| !tenants.contains_key(id)));
         }
-        self.backups.retain(|id, _| !gone.contains(id) && !tenants.contains_key(id));
+        gone.iter().chain(tenants.keys()).for_each(|id| drop(self.backups.remove(id)));
         self.backups.extend(backups.into_iter().filter_map(|(id, wire)| Some((id, (backup_agents::intent(&wire)?, wire.spec?)))));
         for (known, received) in [(&mut self.deletion_marks, deletion_marks), (&mut self.left_repositories, left_repositories)] {
             known.retain(|id, _| !gone.contains(id) && !tenants.contains_key(id));
@@ -305,11 +306,20 @@ impl ReceivedIntent {
         if !changed.is_empty() || self.support.is_none() {
             self.support = Some(served::support(&self.site, self.tenants.values()));
         }
-        if !changed.is_empty() || self.cluster.generation != generation {
-            let tenants = self.tenants.values().map(|tenant| tenant.intent.clone()).collect();
-            self.cluster = ClusterIntent { generation, tenants };
-        }
+        self.cluster.generation = generation;
+        changed.iter().for_each(|id| self.copy_to_cluster(*id));
         changed
+    }
+
+    /// Gives the sorted list in `cluster` the present intent of a tenant.
+    fn copy_to_cluster(&mut self, id: TenantId) {
+        let all = &mut self.cluster.tenants;
+        match (all.binary_search_by_key(&id, |intent| intent.id), self.tenants.get(&id)) {
+            (Ok(index), Some(tenant)) => all[index] = tenant.intent.clone(),
+            (Err(index), Some(tenant)) => all.insert(index, tenant.intent.clone()),
+            (Ok(index), None) => drop(all.remove(index)),
+            (Err(_), None) => {}
+        }
     }
 
     /// Whether the tenant was rendered from this intent. [`Self::render`] may change the intent of a moving tenant, so that one is unknown.

@@ -306,9 +306,14 @@ impl<I: Interpreter> Engine<I> {
         let (before, was_restoring) = (self.intent.generation(), awaits_reports(&self.intent));
         let Some(changed) = self.intent.receive(message) else { return };
         // Reports are repeated if their meaning for the placement service may have changed: after a change that does not affect the
-        // cluster, and after the wait of a restore, during which the service drops the troubles of newer epochs.
-        if changed.is_empty() && self.intent.generation() != before || was_restoring && !awaits_reports(&self.intent) {
+        // cluster, and after the wait of a restore, during which the service drops the troubles of newer epochs. Each backup is such a
+        // change, so only the tenants of the message are reported again if it has any.
+        let is_new = self.intent.generation() != before;
+        if is_new && changed.is_empty() && message.tenants.is_empty() || was_restoring && !awaits_reports(&self.intent) {
             self.reporter.repeat();
+        } else if is_new {
+            let named = message.tenants.iter().filter_map(|tenant| roadstead_wire::values::tenant_id(&tenant.uid));
+            self.reporter.repeat_tenants(named.filter(|id| !changed.contains(id)));
         }
         self.superseded.follow(&self.intent);
         self.deletion_marks.follow(&self.interpreter, &self.intent);

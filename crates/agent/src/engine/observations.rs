@@ -136,8 +136,9 @@ type Observed = Vec<(TenantId, Result<TenantSeen, Failed>)>;
 fn observe_all<I: Interpreter>(interpreter: &I, desired: &BTreeMap<TenantId, DesiredTenant>, tenants: &[TenantId]) -> Observed {
     let observe =
         |tenants: &[TenantId]| -> Observed { tenants.iter().filter_map(|id| Some((*id, interpreter.observe(desired.get(id)?)))).collect() };
-    let threads = thread::available_parallelism().map_or(1, NonZero::get).min(MAX_THREADS);
-    if tenants.len() < MIN_SHARED || threads == 1 {
+    // Counting the cores reads several files.
+    let threads = if tenants.len() < MIN_SHARED { 1 } else { thread::available_parallelism().map_or(1, NonZero::get).min(MAX_THREADS) };
+    if threads == 1 {
         return observe(tenants);
     }
     // An observation may start a watch, which needs the Tokio runtime.

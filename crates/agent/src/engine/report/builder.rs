@@ -84,6 +84,10 @@ impl ReportBuilder {
         self.sleep.repeat();
     }
 
+    pub(super) fn repeat_tenant(&mut self, id: TenantId) {
+        self.accepted.tenants.remove(&id);
+    }
+
     /// The troubles of the tenants in the last report.
     pub(super) fn troubles(&self) -> impl Iterator<Item = (TenantId, Option<&Trouble>)> {
         let tenants = self.sent.iter().flat_map(|sent| &sent.contents.tenants);

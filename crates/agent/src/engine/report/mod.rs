@@ -10,6 +10,7 @@ mod sleep;
 mod builder;
 mod trouble_log;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use roadstead_api::v1;
@@ -46,6 +47,8 @@ pub(super) struct Reporter {
     alive_every: Duration,
     /// Everything is reported again at this time.
     repeat_at: Instant,
+    /// These tenants are reported again with the next report.
+    to_repeat: BTreeSet<TenantId>,
 }
 
 impl Reporter {
@@ -58,6 +61,7 @@ impl Reporter {
             alive_at: now + DEFAULT_ALIVE_EVERY,
             alive_every: DEFAULT_ALIVE_EVERY,
             repeat_at: now + REPEAT_EVERY,
+            to_repeat: BTreeSet::new(),
         }
     }
 
@@ -74,6 +78,11 @@ impl Reporter {
     /// Reports everything again as soon as possible.
     pub(super) fn repeat(&mut self) {
         self.repeat_at = Instant::now();
+    }
+
+    /// Reports these tenants again as soon as possible.
+    pub(super) fn repeat_tenants(&mut self, tenants: impl Iterator<Item = TenantId>) {
+        self.to_repeat.extend(tenants);
     }
 
     pub(super) fn accepted(&mut self, answer: &v1::ObserveResponse) {
@@ -122,6 +131,7 @@ impl Reporter {
             self.builder.repeat();
             self.repeat_at = now + REPEAT_EVERY;
         }
+        std::mem::take(&mut self.to_repeat).into_iter().for_each(|id| self.builder.repeat_tenant(id));
         let Some(report) = self.builder.build(status, now >= self.alive_at) else { return Ok(()) };
         self.troubles.update(self.builder.troubles(), name_of);
         self.alive_at = now + self.alive_every;

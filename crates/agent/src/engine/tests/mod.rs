@@ -159,6 +159,22 @@ async fn the_trouble_of_a_newer_epoch_is_reported_again_when_the_wait_of_a_resto
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_change_without_effect_repeats_the_reports_of_its_tenants_or_else_of_all() {
+    let mut service = RestoredService::new(TestCluster::new(0, true)).await;
+    let [one, other] = [TENANT, TenantId(TENANT.0 + 1)].map(|id| v1::TenantIntent { uid: id.to_string(), epoch: Some(at(2)), ..tenant() });
+    service.events.send(ServiceEvent::StreamStarted).await.unwrap();
+    for (generation, tenants, count) in [(7, vec![one.clone(), other], 2), (8, vec![one], 1), (9, Vec::new(), 2)] {
+        service.send(v1::WatchIntentResponse { tenants, ..Default::default() }, generation).await;
+        let (until, mut reported) = (Instant::now() + REPEAT_EVERY / 4, BTreeSet::new());
+        while let Ok(report) = tokio::time::timeout_at(until, service.reports.recv()).await {
+            reported.extend(report.unwrap().tenants.into_iter().map(|seen| seen.uid));
+            service.events.send(ServiceEvent::ReportAccepted(v1::ObserveResponse::default())).await.unwrap();
+        }
+        assert_eq!(reported.len(), count, "generation {generation}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_tenant_is_reported_only_if_it_was_observed_after_its_last_action() {
     let deleted = v1::TenantIntent { role: v1::tenant_intent::Role::Absent.into(), ..tenant() };
     let is_deleted = v1::WatchIntentResponse { tenants: vec![deleted], ..Default::default() };
