@@ -20,7 +20,7 @@ pub fn issue(group: &Group, role: &str, name: &str, end: SystemTime) -> Result<(
     let read = |name: &str| std::fs::read_to_string(pki.join(name)).with_context(|| format!("failed to read {name}"));
     let authority = KeyPair::from_pem(&read("ca.key")?).context("the authority's key cannot be read")?;
     let issuer = Issuer::from_ca_cert_pem(&read("ca.crt")?, authority).context("the authority cannot be read")?;
-    let key = KeyPair::generate().context("failed to make a key")?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).context("failed to make a key")?;
     let seconds = end.duration_since(UNIX_EPOCH).context("the certificate ends before 1970")?;
     let mut params = CertificateParams::default();
     params.not_after = rcgen::date_time_ymd(1970, 1, 1) + seconds;

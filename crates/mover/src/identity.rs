@@ -64,7 +64,8 @@ impl Identity {
     /// Makes a new certificate and key.
     pub fn new(key: &CopyKey) -> Result<Self, Error> {
         let made = || -> Result<String, rcgen::Error> {
-            let signing = rcgen::KeyPair::generate()?;
+            // With the library's default, P-384, each handshake takes several times as long.
+            let signing = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
             let certificate = rcgen::CertificateParams::new(vec![key.server_name()])?.self_signed(&signing)?;
             Ok(certificate.pem() + &signing.serialize_pem())
         };

@@ -142,7 +142,7 @@ impl Replicas {
     }
 
     fn link(&self, caller: &Caller) -> Result<Link, Error> {
-        let key = KeyPair::generate().map_err(|error| Error::file(&self.issuer.key, error))?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(|error| Error::file(&self.issuer.key, error))?;
         let chain = self.sign(caller, &key, CERTIFICATE_LIFE)?;
         let endpoints = endpoints_by(&self.servers, &self.authorities()?, Some((&chain, &key.serialize_pem())))?;
         let connect = |endpoint: Endpoint| endpoint.initial_stream_window_size(STREAM_WINDOW_BYTES).connect_lazy().into();

@@ -38,7 +38,7 @@ pub enum Failed {
 /// # Errors
 /// The cryptography library cannot generate a key.
 pub fn new_key() -> Result<String, String> {
-    KeyPair::generate().map(|key| key.serialize_pem()).map_err(|error| error.to_string())
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map(|key| key.serialize_pem()).map_err(|error| error.to_string())
 }
 
 /// The cluster that a certificate is issued for.

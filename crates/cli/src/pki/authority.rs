@@ -94,7 +94,7 @@ fn params(name: &str, days: u64) -> (CertificateParams, String, u64) {
 /// # Errors
 /// Errors of the cryptography library.
 pub fn new_authority() -> Result<Pair, Error> {
-    let key = KeyPair::generate()?;
+    let key = new_key()?;
     let (mut params, serial, not_after) = params("", AUTHORITY_DAYS);
     // Each authority has its own name, so that the two authorities of a rotation can be distinguished.
     params.distinguished_name.push(DnType::CommonName, format!("Roadstead CA {}", &serial[..8]));
@@ -136,7 +136,7 @@ impl Authority {
                 "this authority does not allow issuers below it: `roadstead pki rotate-ca` creates an authority that does",
             ));
         }
-        let key = key.map_or_else(KeyPair::generate, KeyPair::from_pem)?;
+        let key = key.map_or_else(new_key, KeyPair::from_pem)?;
         let (mut params, serial, not_after) = params(&subject.to_string(), days);
         for uri in subject.uris() {
             params.subject_alt_names.push(SanType::URI(uri.as_str().try_into()?));
@@ -193,4 +193,9 @@ impl Authority {
         };
         Ok(list.signed_by(&self.issuer)?.pem()?)
     }
+}
+
+/// With the library's default, P-384, each handshake takes several times as long.
+fn new_key() -> Result<KeyPair, rcgen::Error> {
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
 }

@@ -82,7 +82,7 @@ impl Login {
         let ca = self.portal_ca.as_ref().map(std::path::absolute).transpose()?;
         let portal = Portal { ca: ca.or_else(|| known.filter(|portal| portal.url == url)?.ca.clone()), url };
 
-        let key = KeyPair::generate().map_err(crate::pki::Error::from)?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(crate::pki::Error::from)?;
         let attempt = Attempt { portal: &portal, public_key: key.public_key_pem() };
         let logging_in = async {
             match (&self.jwt_file, browser().filter(|_| !self.code)) {
