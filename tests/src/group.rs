@@ -50,6 +50,8 @@ pub struct Replica {
     pub peer: SocketAddr,
     /// The address for metrics and health checks, over plain HTTP.
     pub probes: SocketAddr,
+    /// Further variables for the process.
+    pub environment: Vec<(&'static str, String)>,
     /// The process, while the replica runs.
     pub process: Option<Process>,
 }
@@ -188,7 +190,7 @@ impl Group {
         let data = self.folder().join(format!("r{number}"));
         let (mut client, peer, probes) = (free_address()?, free_address()?, free_address()?);
         client.set_ip(self.options.address.unwrap_or(Ipv4Addr::LOCALHOST.into()));
-        self.replicas.push(Replica { number, data, client, peer, probes, process: None });
+        self.replicas.push(Replica { number, data, client, peer, probes, environment: Vec::new(), process: None });
         Ok(number)
     }
 
@@ -244,7 +246,7 @@ impl Group {
         command.args(["--listen-client", &replica.client.to_string(), "--listen-peer", &replica.peer.to_string()]);
         command.args(["--listen-probes", &replica.probes.to_string()]);
         self.add_certificates(&mut command, number);
-        command.args(&self.options.flags);
+        command.args(&self.options.flags).envs(replica.environment.clone());
         let log = self.folder().join(format!("r{number}.log"));
         let process = Process::start(&format!("replica {number}"), &mut command, &log)?;
         self.replica_mut(number).process = Some(process);
@@ -254,6 +256,11 @@ impl Group {
     /// Sets further flags for replicas that start after this call.
     pub fn set_flags(&mut self, flags: Vec<String>) {
         self.options.flags = flags;
+    }
+
+    /// Sets [`Options::program`] for replicas that start after this call.
+    pub fn set_program(&mut self, program: Option<PathBuf>) {
+        self.options.program = program;
     }
 
     /// A replica by number.

@@ -14,6 +14,16 @@ pub async fn get(address: SocketAddr, path: &str) -> Result<String> {
     send(address, "GET", path, "").await
 }
 
+/// The value of a metric in `/metrics`. A name with labels is written as the server writes it.
+///
+/// # Errors
+/// If there is no answer, or no such metric.
+pub async fn metric(address: SocketAddr, name: &str) -> Result<f64> {
+    let metrics = get(address, "/metrics").await?;
+    let value = metrics.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.trim().parse().ok());
+    value.with_context(|| format!("there is no metric {name}"))
+}
+
 /// Like [`get`], with any method and a body.
 ///
 /// # Errors

@@ -44,13 +44,6 @@ fn log_of(group: &Group, number: usize) -> Result<String> {
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-/// The value of a metric in `/metrics`.
-async fn metric(group: &Group, number: usize, name: &str) -> Result<f64> {
-    let metrics = http::get(group.replica(number).probes, "/metrics").await?;
-    let line = metrics.lines().find(|line| line.starts_with(name)).with_context(|| format!("there is no metric {name}"))?;
-    line.rsplit(' ').next().and_then(|value| value.parse().ok()).context("a metric has no value")
-}
-
 /// Connects and returns the reason why the server refuses it.
 async fn refusal(address: SocketAddr, credentials: &Credentials) -> Result<String> {
     let error = raw::greet(address, credentials).await.err().with_context(|| format!("{address} has accepted a bad certificate"))?;
@@ -84,7 +77,10 @@ async fn an_expired_client_gets_the_reason_and_open_connections_keep_working() -
     until("the refusals are logged and counted", || async {
         let log = log_of(&group, 1)?;
         ensure!(log.lines().any(|line| line.contains("connection refused") && line.contains("expired")), "the log has no reason:\n{log}");
-        ensure!(metric(&group, 1, "roadstead_connections_refused_total{listener=\"client\"}").await? >= 2.0, "refusals are not counted");
+        ensure!(
+            http::metric(group.replica(1).probes, "roadstead_connections_refused_total{listener=\"client\"}").await? >= 2.0,
+            "refusals are not counted"
+        );
         Ok(())
     })
     .await
@@ -116,7 +112,7 @@ async fn a_connection_closes_when_its_certificate_ends_and_others_stay_open() ->
     ensure!(SystemTime::now() >= end, "the connection was closed before its certificate ended");
     println!("closed {:?} after the certificate's end", SystemTime::now().duration_since(end).unwrap_or_default());
     let closed = until("the closed connection is counted", || async {
-        let closed = metric(&group, 1, "roadstead_connections_closed_total{listener=\"client\"}").await?;
+        let closed = http::metric(group.replica(1).probes, "roadstead_connections_closed_total{listener=\"client\"}").await?;
         ensure!(closed > 0.0, "no connection is counted");
         Ok(closed)
     });
@@ -400,7 +396,7 @@ async fn ten_thousand_idle_connections_do_not_delay_placements() -> Result<()> {
         }
     }
     let took = from.elapsed();
-    let open = metric(&group, leader, "roadstead_connections{listener=\"client\"}").await?;
+    let open = http::metric(group.replica(leader).probes, "roadstead_connections{listener=\"client\"}").await?;
     ensure!(open >= IDLE as f64, "{open} connections are open");
     let memory = group.process(leader)?.memory("VmRSS")?.saturating_sub(before);
     println!(
@@ -416,7 +412,7 @@ async fn ten_thousand_idle_connections_do_not_delay_placements() -> Result<()> {
     ensure!(spent < MOST_PROCESSOR_TIME, "{PLACEMENTS_WHILE_IDLE} placements took {spent:?} of processor time");
     drop(idle);
     until("the replica releases closed connections", || async {
-        let open = metric(&group, leader, "roadstead_connections{listener=\"client\"}").await?;
+        let open = http::metric(group.replica(leader).probes, "roadstead_connections{listener=\"client\"}").await?;
         ensure!(open < 100.0, "{open} connections are open");
         Ok(())
     })

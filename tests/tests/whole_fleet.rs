@@ -3,9 +3,9 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use roadstead_tests::group::Options;
+use roadstead_tests::group::Group;
 use roadstead_tests::played::fleet::{CROWDED, DRAINED, NEXT_VERSION, PlayedFleet, REPLICAS, Size};
-use roadstead_tests::played::traffic::Traffic;
+use roadstead_tests::played::traffic::{Churn, Traffic};
 use roadstead_tests::process::until;
 use tokio::runtime::Handle;
 
@@ -13,13 +13,13 @@ const SIZE: Size = Size { tenants: 100, clusters: 6, tenant_cap: 30, idle: Durat
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_fleet_sleeps_rolls_out_drains_and_rebalances_through_the_loss_of_all_replicas() -> Result<()> {
-    let mut fleet = PlayedFleet::start(SIZE, Options::default(), &Handle::current()).await?;
+    let mut fleet = PlayedFleet::start(SIZE, Group::start(REPLICAS).await?, &Handle::current()).await?;
     until("every tenant has slept, and has a backup", || async {
-        ensure!(fleet.unsettled().await? == 0);
+        ensure!(fleet.unsettled() == 0);
         Ok(())
     })
     .await?;
-    let traffic = Traffic::start(&fleet).await?;
+    let traffic = Traffic::start(&fleet, Churn::SignUps).await?;
     fleet.begin_operations("25%,100%", Duration::from_secs(1)).await?;
 
     let (leader, killed) = (fleet.group.leader().await?, Instant::now());

@@ -152,6 +152,11 @@ pub(crate) fn strace(step: &Step) -> Result<Tool> {
     Ok(debian(step, || answers("strace", "-V"), "strace")?.map(|()| PathBuf::from("strace")))
 }
 
+/// libfaketime, with which a benchmark steps the replicas' clocks.
+pub(crate) fn faketime(step: &Step) -> Result<Tool> {
+    Ok(debian(step, || answers("faketime", "--version"), "faketime")?.map(|()| PathBuf::from("faketime")))
+}
+
 /// skopeo, with which a test reads the image index.
 pub(crate) fn skopeo(step: &Step) -> Result<Tool> {
     Ok(debian(step, || answers("skopeo", "--version"), "skopeo")?.map(|()| PathBuf::from("skopeo")))

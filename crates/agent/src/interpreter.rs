@@ -16,9 +16,10 @@ use roadstead_core::model::static_volumes::StaticVolumes;
 use roadstead_core::model::{Capacity, ClusterDetails, ClusterEntry, GrowthRoom, Millis, Name, Revision, TenantId, Timestamp};
 use roadstead_core::reconcile::{Action, TenantSeen};
 use roadstead_seal::ClusterKey;
+use roadstead_wire::clone::DeletionMark;
 use tokio::sync::watch;
 
-use crate::backup::{Credentials, TenantData};
+use crate::backup::{Credentials, Ending, Repository, TenantData};
 use crate::copier::{Copier, CopyPart, Reach};
 use crate::instance::{GeneratedValue, Unanswered};
 
@@ -203,6 +204,24 @@ pub trait Interpreter: Clone + Send + Sync + 'static {
     /// This cluster cannot reach its tenants' files.
     fn open_data(&self, _tenant: &DesiredTenant) -> Result<Box<dyn TenantData>, Failed> {
         Err(Failed::Refused("this kind of cluster makes no backups".to_owned()))
+    }
+
+    /// Records in a repository why its tenant has left it. Without an `ending`, removes these marks.
+    ///
+    /// # Errors
+    /// The store cannot be reached, or refuses the change.
+    fn mark_repository(
+        &self,
+        repository: Repository,
+        mark: &DeletionMark,
+        ending: Option<&Ending>,
+    ) -> impl Future<Output = Result<(), Failed>> + Send {
+        async move {
+            match ending {
+                Some(ending) => repository.mark(ending, mark.revision, mark.may_create).await,
+                None => repository.remove_deletion_marks().await,
+            }
+        }
     }
 
     /// One side of a copy, see [`Copier`].

@@ -9,12 +9,16 @@ use roadstead_agent::session::Session;
 use roadstead_class::Site;
 use roadstead_client::Context;
 use roadstead_client::endpoints::endpoints;
+use roadstead_core::reconcile::Limits;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use super::cluster::PlayedCluster;
 use super::witness::lock;
+
+/// The deletions of a played fleet exceed the default limit, which would make them wait for an operator.
+const MAX_REMOVALS: usize = 100;
 
 /// Dropping this value ends the agent at once. Its cluster stays as it is.
 #[derive(Debug)]
@@ -37,7 +41,8 @@ impl PlayedAgent {
     /// # Errors
     /// If the engine does not start.
     pub async fn start(cluster: &PlayedCluster, context: Context, engines: &Handle) -> Result<Self> {
-        let settings = Settings { site: Site { cluster: cluster.name(), ..Site::default() }, ..Settings::default() };
+        let limits = Limits { removals: MAX_REMOVALS, ..Limits::default() };
+        let settings = Settings { site: Site { cluster: cluster.name(), ..Site::default() }, limits, ..Settings::default() };
         let mut engine = Engine::new(cluster.clone(), settings).await?;
         let session = Session { uid: cluster.uid(), replicas: Arc::new(move || endpoints(&context).map_err(|error| error.to_string())) };
         let ((events, mut noted), (passed, received)) = (mpsc::channel(1), mpsc::channel(CHANNEL_CAPACITY));

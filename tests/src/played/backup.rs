@@ -2,12 +2,13 @@
 
 use roadstead_agent::backup::{Call, Contents, Job, Original, Sizes, TenantData, Turn};
 use roadstead_agent::interpreter::Failed;
+use roadstead_core::model::TenantId;
 use roadstead_core::model::backup::Consistency;
 use serde_json::{Value, json};
 
 use super::witness::Witness;
 
-pub(super) struct PlayedData(pub(super) Witness);
+pub(super) struct PlayedData(pub(super) Witness, pub(super) TenantId);
 
 fn refuse<T>() -> Result<T, Failed> {
     Err(Failed::Refused("the backups of a played cluster have no data".to_owned()))
@@ -44,7 +45,7 @@ impl TenantData for PlayedData {
             Job::List { .. } => Ok(json!([])),
             Job::TryLock => Ok(Value::Null),
             Job::Commit { .. } => {
-                self.0.count(|counts| counts.backups += 1);
+                self.0.backed_up(self.1);
                 Ok(Value::Null)
             }
             _ => refuse(),

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use roadstead_agent::backup::TenantData;
+use roadstead_agent::backup::{Ending, Repository, TenantData};
 use roadstead_agent::copier::{CopyPart, Reach};
 use roadstead_agent::interpreter::{Changes, ClusterFacts, DesiredTenant, Failed, Interpreter, RecentRemovals};
 use roadstead_api::v1::ObjectDiff;
@@ -12,6 +12,7 @@ use roadstead_core::model::migration::GateState;
 use roadstead_core::model::{Bytes, Capacity, ClusterEntry, Millicores, Millis, Resources, Revision, TenantId};
 use roadstead_core::reconcile::{Action, TenantSeen};
 use roadstead_seal::ClusterKey;
+use roadstead_wire::clone::DeletionMark;
 use tokio::sync::{Notify, watch};
 
 use super::backup::PlayedData;
@@ -164,8 +165,12 @@ impl Interpreter for PlayedCluster {
         Err(Failed::Refused("a played cluster has no objects to compare".to_owned()))
     }
 
-    fn open_data(&self, _tenant: &DesiredTenant) -> Result<Box<dyn TenantData>, Failed> {
-        Ok(Box::new(PlayedData(self.0.witness.clone())))
+    fn open_data(&self, tenant: &DesiredTenant) -> Result<Box<dyn TenantData>, Failed> {
+        Ok(Box::new(PlayedData(self.0.witness.clone(), tenant.intent.id)))
+    }
+
+    async fn mark_repository(&self, _repository: Repository, _mark: &DeletionMark, _ending: Option<&Ending>) -> Result<(), Failed> {
+        Ok(())
     }
 
     fn move_problem(&self) -> String {

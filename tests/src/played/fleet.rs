@@ -1,20 +1,20 @@
 //! Starts a placement service with played clusters, fills it with tenants, and runs an operator's commands.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use roadstead_api::v1;
-use roadstead_client::{Client, Context, send};
+use roadstead_client::{Client, Context};
 use serde_json::{Value, json};
 use tokio::runtime::Handle;
 
 use super::agent::PlayedAgent;
 use super::cluster::PlayedCluster;
+use super::ledger::Ledger;
 use super::witness::{Witness, lock};
-use crate::fleet::{CLASS, Placements, VERSION, request_id};
-use crate::group::{Group, Options};
+use crate::fleet::{CLASS, Placements, VERSION};
+use crate::group::Group;
 use crate::load::each_once;
 use crate::process::{HUNG_AFTER, until, until_within};
 use crate::{cli, tenants};
@@ -28,6 +28,9 @@ pub const FULL: usize = 0;
 pub const CROWDED: usize = 1;
 /// The cluster that [`PlayedFleet::begin_operations`] drains.
 pub const DRAINED: usize = 2;
+/// The beginnings of the names of the tenants that fill the first two clusters, and of the other tenants at the start.
+pub(super) const FIRST: &str = "first";
+pub(super) const LATER: &str = "shop";
 /// The share of the tenants that customers keep awake.
 pub const AWAKE_SHARE: f64 = 0.05;
 /// The number of placements in progress while the fleet is filled.
@@ -43,48 +46,27 @@ pub struct Size {
     pub idle: Duration,
 }
 
-/// The uid of each tenant whose placement was acknowledged, by name. Clones share the list.
-#[derive(Clone, Debug, Default)]
-pub struct Acknowledged(Arc<Mutex<BTreeMap<String, String>>>);
-
-impl Acknowledged {
-    /// Places a tenant, and adds it to the list.
-    ///
-    /// # Errors
-    /// The service's refusal.
-    pub async fn place(&self, client: &Client, request: v1::PlaceTenantRequest) -> Result<()> {
-        let request = v1::PlaceTenantRequest { request_id: request_id(), ..request };
-        let tenant = send!(client, "place a tenant", placement, place_tenant, request)?.tenant.context("the answer has no tenant")?;
-        lock(&self.0).insert(tenant.name, tenant.uid);
-        Ok(())
-    }
-
-    #[must_use]
-    pub fn count(&self) -> usize {
-        lock(&self.0).len()
-    }
-}
-
 /// Dropping this value ends the agents and the replicas.
 pub struct PlayedFleet {
     pub size: Size,
     pub clusters: Vec<PlayedCluster>,
     /// The agent of each cluster, by the cluster's number.
-    pub agents: BTreeMap<usize, PlayedAgent>,
+    agents: Vec<PlayedAgent>,
+    engines: Handle,
     pub witness: Witness,
-    pub acknowledged: Acknowledged,
+    pub ledger: Ledger,
     pub group: Group,
 }
 
 impl PlayedFleet {
-    /// Starts the replicas and the agents, and places all tenants. The agents' engines run on `engines`.
+    /// Starts the agents for a running group, and places all tenants. The agents' engines run on `engines`.
     ///
     /// # Errors
-    /// If a replica or an agent does not start, or a tenant is refused.
-    pub async fn start(size: Size, options: Options, engines: &Handle) -> Result<Self> {
-        let (group, witness) = (Group::start_with(REPLICAS, options).await?, Witness::default());
+    /// If an agent does not start, or a tenant is refused.
+    pub async fn start(size: Size, group: Group, engines: &Handle) -> Result<Self> {
+        let witness = Witness::default();
         let clusters = PlayedCluster::several(size.clusters, &witness);
-        let mut fleet = Self { size, clusters, agents: BTreeMap::new(), witness, acknowledged: Acknowledged::default(), group };
+        let mut fleet = Self { size, clusters, agents: Vec::new(), engines: engines.clone(), witness, ledger: Ledger::default(), group };
         let key = fleet.group.folder().join("recovery.key").display().to_string();
         let recovery_key = cli::offline(&["backup", "key", &key])?.text;
         let recovery_key = recovery_key.lines().next().context("`backup key` prints nothing")?;
@@ -93,14 +75,14 @@ impl PlayedFleet {
         fleet.apply(&[pool, document("BackupStore", "vault", store), class(VERSION, size.idle), class(NEXT_VERSION, size.idle)]).await?;
         // The first tenants find only two clusters, and fill them.
         let first = 2 * size.tenant_cap;
-        fleet.join(FULL..DRAINED, engines).await?;
-        fleet.fill("first", first).await?;
-        fleet.join(DRAINED..fleet.clusters.len(), engines).await?;
-        fleet.fill("shop", size.tenants.checked_sub(first).context("the fleet must fill at least two clusters")?).await?;
+        fleet.join(FULL..DRAINED).await?;
+        fleet.fill(FIRST, first).await?;
+        fleet.join(DRAINED..fleet.clusters.len()).await?;
+        fleet.fill(LATER, size.tenants.checked_sub(first).context("the fleet must fill at least two clusters")?).await?;
         Ok(fleet)
     }
 
-    async fn join(&mut self, numbers: std::ops::Range<usize>, engines: &Handle) -> Result<()> {
+    async fn join(&mut self, numbers: std::ops::Range<usize>) -> Result<()> {
         let (cap, began) = (self.size.tenant_cap, Instant::now());
         let declared = numbers.clone().map(|number| {
             let high_water = if number == FULL { cap } else { cap / 10 * 9 };
@@ -109,19 +91,27 @@ impl PlayedFleet {
         });
         self.apply(&Vec::from_iter(declared)).await?;
         for number in numbers {
-            let cluster = &self.clusters[number];
-            self.group.pki(&["issue", "agent", &cluster.name()])?;
-            let agent = PlayedAgent::start(cluster, self.context(&format!("agent-{}", cluster.name())), engines).await?;
-            self.agents.insert(number, agent);
+            self.group.pki(&["issue", "agent", &self.clusters[number].name()])?;
+            self.agents.push(self.start_agent(number).await?);
         }
         self.until_agents_are_back(began).await.map(drop)
     }
 
+    async fn start_agent(&self, number: usize) -> Result<PlayedAgent> {
+        let cluster = &self.clusters[number];
+        PlayedAgent::start(cluster, self.context(&format!("agent-{}", cluster.name())), &self.engines).await
+    }
+
+    pub(super) async fn restart_agent(&mut self, number: usize) -> Result<()> {
+        self.agents[number] = self.start_agent(number).await?;
+        Ok(())
+    }
+
     async fn fill(&self, prefix: &str, count: u32) -> Result<()> {
-        let (placements, acknowledged) = (Placements::new(prefix), self.acknowledged.clone());
+        let (placements, ledger) = (Placements::new(prefix), self.ledger.clone());
         let place = move |client: Client, number| {
-            let (request, acknowledged) = (placements.request(number), acknowledged.clone());
-            async move { acknowledged.place(&client, request).await.map(|()| 1) }
+            let (request, ledger) = (placements.request(number), ledger.clone());
+            async move { ledger.place(&client, request).await.map(|()| 1) }
         };
         each_once(count.into(), PLACED_AT_A_TIME, &[self.client("client-test")?], place).await.map(drop)
     }
@@ -174,7 +164,7 @@ impl PlayedFleet {
         // An agent without news would report only after 20 s.
         self.clusters.iter().for_each(PlayedCluster::start_other_pod);
         until_within("all agents are back", HUNG_AFTER, || async {
-            let away = self.agents.values().filter(|agent| !agent.is_connected_since(since)).count();
+            let away = self.agents.iter().filter(|agent| !agent.is_connected_since(since)).count();
             ensure!(away == 0, "{away} agents are away");
             Ok(since.elapsed())
         })
@@ -182,14 +172,9 @@ impl PlayedFleet {
     }
 
     /// The number of tenants that have not run, slept and made a backup yet.
-    ///
-    /// # Errors
-    /// If the service does not answer.
-    pub async fn unsettled(&self) -> Result<u64> {
-        let health = send!(self.client("viewer-test")?, "read the health", admin, get_health, v1::GetHealthRequest {})?;
-        let has_slept = self.clusters.iter().flat_map(PlayedCluster::tenants).filter(|(_, writes)| *writes > 0).count() as u64;
-        let counted = [health.without_backup, health.with_live_backup].into_iter().flatten().map(|tenants| tenants.count).sum::<u64>();
-        Ok(counted.max(u64::from(self.size.tenants).saturating_sub(has_slept)))
+    #[must_use]
+    pub fn unsettled(&self) -> u64 {
+        u64::from(self.size.tenants).saturating_sub(self.witness.counts().saved)
     }
 
     /// Begins a roll-out in these cohorts and the drain of [`DRAINED`], and turns the rebalancer on.
@@ -203,28 +188,32 @@ impl PlayedFleet {
         self.run(&["drain", &self.clusters[DRAINED].name(), "--soak", &observation]).await.map(drop)
     }
 
-    /// Checks that every replica has each acknowledged tenant, that each of them has its data in one cluster, and that the witness has
-    /// seen no violation. Nothing may be placed meanwhile.
+    /// Checks that every replica has exactly the acknowledged tenants, that each of them has its data in one cluster, that the deleted
+    /// ones have none, and that the witness has seen no violation. Nothing may be placed or deleted meanwhile.
     ///
     /// # Errors
     /// The first difference.
     pub async fn verify(&self) -> Result<()> {
-        let acknowledged = lock(&self.acknowledged.0).clone();
+        let living = self.ledger.living();
+        let homes = || self.clusters.iter().flat_map(PlayedCluster::tenants).map(|(id, writes)| (id.to_string(), (id, writes)));
+        until("the deleted tenants are removed", || async {
+            let left = homes().find(|(uid, _)| !living.contains_key(uid));
+            ensure!(left.is_none(), "a cluster has {left:?}");
+            Ok(())
+        })
+        .await?;
         for replica in &self.group.replicas {
-            let found = tenants::all(&mut tenants::Placing::new(self.group.channel(replica.number, "viewer-test")?)).await?;
-            let lacks = acknowledged.iter().find(|(name, uid)| found.get(*name).is_none_or(|tenant| tenant.uid != **uid));
-            ensure!(lacks.is_none(), "replica {} lacks the acknowledged tenant {lacks:?}", replica.number);
-            ensure!(found.len() == acknowledged.len(), "{} tenants exist, {} were acknowledged", found.len(), acknowledged.len());
+            let client = tenants::Placing::new(self.group.channel(replica.number, "viewer-test")?);
+            let what = format!("replica {} has the acknowledged tenants", replica.number);
+            until(&what, || async { self.ledger.compare(tenants::all(&mut client.clone()).await?.values()) }).await?;
         }
         // A tenant has no home between its hand-over and its start. So each tenant must be seen in one of several looks.
-        let unseen = Mutex::new(BTreeMap::from_iter(acknowledged.into_iter().map(|(name, uid)| (uid, name))));
-        until("each tenant has all of its writes in a cluster", || async {
+        let unseen = Mutex::new(living.clone());
+        until("each tenant has all of its writes in exactly one cluster", || async {
+            let mut found = BTreeMap::<String, Vec<bool>>::new();
+            homes().for_each(|(uid, (id, writes))| found.entry(uid).or_default().push(writes == self.witness.writes_of(id)));
             let mut unseen = lock(&unseen);
-            for (id, writes) in self.clusters.iter().flat_map(PlayedCluster::tenants) {
-                if writes == self.witness.writes_of(id) {
-                    unseen.remove(&id.to_string());
-                }
-            }
+            unseen.retain(|uid, _| found.get(uid).is_none_or(|complete| complete[..] != [true]));
             ensure!(unseen.is_empty(), "{} tenants have not, such as {:?}", unseen.len(), unseen.first_key_value());
             Ok(())
         })

@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 use tonic::Status;
 use tonic::transport::Channel;
 
-use super::fleet::{DRAINED, PlayedFleet};
+use super::fleet::{DRAINED, FIRST, PlayedFleet};
 use crate::fleet::{Placements, request_id};
 use crate::tenants::Placing;
 
@@ -59,7 +59,7 @@ impl Flood {
         let (answered, mut callers) = (Arc::new(AtomicU64::new(0)), JoinSet::new());
         for (tenant, channel) in (0..AT_A_TIME).zip(channels.into_iter().cycle()) {
             let (answered, uid) = (Arc::clone(&answered), cluster.uid());
-            let name = Placements::new("first").name(tenant);
+            let name = Placements::new(FIRST).name(tenant);
             callers.spawn(async move {
                 loop {
                     let is_answered = call(kind, channel.clone(), name.clone(), &uid, answered.load(Ordering::Relaxed)).await.is_ok();

@@ -5,7 +5,8 @@
 //! writes, and a backup stores nothing.
 //!
 //! In reading order: [`witness`] (checks what the clusters do), `namespace` (one tenant's objects), `copy` and `backup` (its data),
-//! [`cluster`], [`agent`], [`fleet`] (starts and fills everything), [`traffic`] (customers and callers), [`flood`] (a caller gone wrong).
+//! [`cluster`], [`agent`], [`ledger`] (what was acknowledged), [`fleet`] (starts and fills everything), [`traffic`] (customers and
+//! callers), [`flood`] (a caller gone wrong), `partition` and [`faults`] (machines gone wrong).
 
 pub mod witness;
 mod namespace;
@@ -13,6 +14,9 @@ mod copy;
 mod backup;
 pub mod cluster;
 pub mod agent;
+pub mod ledger;
 pub mod fleet;
 pub mod traffic;
 pub mod flood;
+mod partition;
+pub mod faults;

@@ -14,7 +14,7 @@ use roadstead_client::{Client, Error, send};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use super::fleet::{AWAKE_SHARE, PlayedFleet, output_of};
+use super::fleet::{AWAKE_SHARE, FIRST, LATER, PlayedFleet, output_of};
 use super::witness::lock;
 use crate::fleet::Placements;
 use crate::process::until;
@@ -43,6 +43,14 @@ pub enum Call {
     Page,
 }
 
+/// Whether customers also leave.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Churn {
+    SignUps,
+    /// One of the first tenants is deleted for each sign-up, as long as any is left.
+    SignUpsAndDeletions,
+}
+
 /// A call, when it began, and how long it took.
 type Sample = (Call, Instant, Duration);
 
@@ -64,11 +72,11 @@ impl Traffic {
     ///
     /// # Errors
     /// If the service does not answer.
-    pub async fn start(fleet: &PlayedFleet) -> Result<Self> {
+    pub async fn start(fleet: &PlayedFleet, churn: Churn) -> Result<Self> {
         let (samples, watched, stop, callers, watchers) = Default::default();
-        let mut traffic = Self { samples, watched, earlier: fleet.acknowledged.count(), stop, callers, watchers };
+        let mut traffic = Self { samples, watched, earlier: fleet.ledger.counts().0, stop, callers, watchers };
         let (viewer, client) = (fleet.client("viewer-test")?, fleet.client("client-test")?);
-        let name = Placements::new("first").name(0);
+        let name = Placements::new(FIRST).name(0);
         let read = v1::GetTenantRequest { name, ..Default::default() };
         let after = send!(viewer, "read a tenant", placement, get_tenant, read.clone())?.revision;
         for number in 0..WATCHERS {
@@ -84,11 +92,19 @@ impl Traffic {
             clusters[cluster as usize % clusters.len()].request(tenant as usize);
             async { Ok(()) }
         });
-        let (placements, acknowledged, caller) = (Placements::new(SIGN_UPS), fleet.acknowledged.clone(), client.clone());
+        let (placements, ledger, caller) = (Placements::new(SIGN_UPS), fleet.ledger.clone(), client.clone());
         traffic.repeat(Some(Call::Place), wake_every.mul_f64(WAKES_PER_SIGN_UP), move |number| {
-            let (request, acknowledged, client) = (placements.request(number), acknowledged.clone(), caller.clone());
-            async move { acknowledged.place(&client, request).await }
+            let (request, ledger, client) = (placements.request(number), ledger.clone(), caller.clone());
+            async move { ledger.place(&client, request).await }
         });
+        if churn == Churn::SignUpsAndDeletions {
+            let (leaving, ledger, caller) = (Placements::new(LATER), fleet.ledger.clone(), client.clone());
+            let count = u64::from(fleet.size.tenants - 2 * fleet.size.tenant_cap);
+            traffic.repeat(None, wake_every.mul_f64(WAKES_PER_SIGN_UP), move |number| {
+                let (name, ledger, client) = (leaving.name(number), ledger.clone(), caller.clone());
+                async move { if number < count { ledger.delete(&client, name).await } else { Ok(()) } }
+            });
+        }
         traffic.repeat(Some(Call::Get), GET_EVERY, move |_| {
             let (read, client) = (read.clone(), client.clone());
             async move { Ok(send!(client, "read a tenant", placement, get_tenant, read).map(drop)?) }
@@ -99,7 +115,11 @@ impl Traffic {
             // The command fails at once while there is no leader.
             async move { until("`roadstead status` succeeds", || async { output_of(&mut *status.lock().await).await.map(drop) }).await }
         });
-        traffic.repeat(Some(Call::Page), OVERVIEW_EVERY.mul_f64(1.1), move |_| overview(viewer.clone()));
+        traffic.repeat(Some(Call::Page), OVERVIEW_EVERY.mul_f64(1.1), move |_| {
+            let viewer = viewer.clone();
+            // An earlier release lacks some of the calls until it is upgraded.
+            async move { until("the overview loads", || overview(viewer.clone())).await }
+        });
         Ok(traffic)
     }
 
@@ -140,7 +160,7 @@ impl Traffic {
         while let Some(ended) = self.callers.join_next().await {
             ended??;
         }
-        let (watched, sign_ups) = (&self.watched, fleet.acknowledged.count() - self.earlier);
+        let (watched, sign_ups) = (&self.watched, fleet.ledger.counts().0 - self.earlier);
         let complete = until("each watcher sees each sign-up", || async {
             let seen = Vec::from_iter(watched.iter().map(|seen| lock(seen).len()));
             ensure!(seen.iter().all(|seen| *seen == sign_ups), "of {sign_ups} sign-ups, the watchers have seen {seen:?}");

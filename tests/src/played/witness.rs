@@ -11,6 +11,8 @@ pub struct Counts {
     /// Starts of tenants that have run before.
     pub wakes: u64,
     pub backups: u64,
+    /// Tenants that have run, stopped and made a backup.
+    pub saved: u64,
     /// Tenants that a cluster has handed over to another one.
     pub moves: u64,
     /// Tenants that run now.
@@ -34,6 +36,8 @@ struct Known {
     runs_in: Option<u32>,
     /// The number of writes that the tenant has made, in whichever cluster.
     writes: u64,
+    /// Whether a backup was made after the tenant's first write.
+    is_saved: bool,
 }
 
 pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -58,8 +62,16 @@ impl Witness {
     /// Records that a tenant has stopped, and that its volume now has this number of writes.
     pub(super) fn stopped(&self, id: TenantId, writes: u64) {
         let mut records = lock(&self.0);
-        records.tenants.insert(id, Known { runs_in: None, writes });
+        let known = records.tenants.entry(id).or_default();
+        (known.runs_in, known.writes) = (None, writes);
         records.counts.running -= 1;
+    }
+
+    pub(super) fn backed_up(&self, id: TenantId) {
+        let Records { tenants, counts, .. } = &mut *lock(&self.0);
+        let known = tenants.entry(id).or_default();
+        counts.backups += 1;
+        counts.saved += u64::from(known.writes > 0 && !std::mem::replace(&mut known.is_saved, true));
     }
 
     pub(super) fn count(&self, change: impl FnOnce(&mut Counts)) {

@@ -143,8 +143,5 @@ async fn write(
 ) -> Result<(), Failed> {
     let credentials = given.of(&mark.store, interpreter).await?;
     let repository = Repository { location: mark.store.location_of(&mark.repository.name), password, credentials };
-    match ending {
-        Some(ending) => repository.mark(ending, mark.revision, mark.may_create).await,
-        None => repository.remove_deletion_marks().await,
-    }
+    interpreter.mark_repository(repository, mark, ending).await
 }

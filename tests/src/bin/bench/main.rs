@@ -37,7 +37,7 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Every benchmark and what it measures.
-const BENCHES: [(&str, &str); 35] = [
+const BENCHES: [(&str, &str); 36] = [
     ("core-place", "placements per second of the scheduler alone, 1,000 clusters, one core"),
     ("durable-place", "durable placements per second, one per request, against etcd"),
     ("durable-stream", "durable placements per second, streamed, against etcd"),
@@ -49,6 +49,7 @@ const BENCHES: [(&str, &str); 35] = [
     ("restart", "time until a replica with 1,000,000 tenants answers, and its memory"),
     ("join", "time until an empty replica has caught up with 1,000,000 tenants"),
     ("fleet", "costs and delays of the service with 100,000 tenants and their agents, under floods and faults, against a tenth of them"),
+    ("soak", "whether the service's memory and files level off in an hour with that fleet, deletions and faults"),
     ("trace", "smallest fleet in which no tenant waits, 100 copies of a real trace, against the lower bound"),
     ("spill", "waiting tenants and the bill of a fleet that rents cloud capacity for real traces, against a planner that knows the future"),
     ("simulate", "time of `roadstead simulate --trace` for 50,000 tenants and a year"),
@@ -110,6 +111,7 @@ fn run(name: &str, arguments: &[String]) -> anyhow::Result<Option<report::Report
         "restart" => runtime.block_on(restart::restart(arguments)).map(Some),
         "join" => runtime.block_on(restart::join(arguments)).map(Some),
         "fleet" => runtime.block_on(fleet::run(arguments)),
+        "soak" => runtime.block_on(fleet::soak(arguments)).map(Some),
         "trace" => trace::run(arguments).map(Some),
         "simulate" => spill::year().map(Some),
         "spill" => spill::run(arguments).map(Some),

@@ -68,3 +68,11 @@ pub(crate) fn median(figures: &[f64]) -> f64 {
         n => f64::midpoint(sorted[n / 2 - 1], sorted[n / 2]),
     }
 }
+
+/// The smallest figure that this share of the figures does not exceed.
+pub(crate) fn percentile(figures: &[f64], share: f64) -> f64 {
+    let mut sorted = figures.to_vec();
+    sorted.sort_by(f64::total_cmp);
+    let place = (1..=sorted.len()).position(|count| count as f64 >= share * sorted.len() as f64);
+    place.map_or(f64::NAN, |place| sorted[place])
+}

@@ -198,7 +198,7 @@ async fn snapshot_peak(settings: &Settings, prepared: Prepared) -> Result<(f64, 
     prepared.reset()?;
     prepared.start().await?;
     let probes = prepared.group.replica(1).probes;
-    ensure!(metric(probes, "roadstead_snapshots_total").await? == 0.0, "a snapshot was taken before it was due");
+    ensure!(http::metric(probes, "roadstead_snapshots_total").await? == 0.0, "a snapshot was taken before it was due");
     let process = prepared.group.process(1)?;
     let before = process.memory("VmRSS")?;
     // Writing 5 to this file resets `VmHWM`, the peak of memory (see proc(5)).
@@ -209,20 +209,14 @@ async fn snapshot_peak(settings: &Settings, prepared: Prepared) -> Result<(f64, 
         client.place_tenant(more.request(number)).await.context("a placement failed")?;
     }
     until_within("a snapshot is taken", GIVE_UP, || async {
-        ensure!(metric(probes, "roadstead_snapshots_total").await? > 0.0, "no snapshot yet");
+        ensure!(http::metric(probes, "roadstead_snapshots_total").await? > 0.0, "no snapshot yet");
         Ok(())
     })
     .await?;
     let peak = prepared.group.process(1)?.memory("VmHWM")?;
     eprintln!("snapshot: {} MiB before, {} MiB at the peak", before >> 20, peak >> 20);
     #[expect(clippy::cast_precision_loss, reason = "bytes are far below 2^52")]
-    Ok((peak as f64 / before as f64, metric(probes, "roadstead_snapshot_last_duration_seconds").await?))
-}
-
-async fn metric(probes: std::net::SocketAddr, name: &str) -> Result<f64> {
-    let text = http::get(probes, "/metrics").await?;
-    let value = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
-    value.and_then(|value| value.trim().parse().ok()).with_context(|| format!("there is no metric {name}"))
+    Ok((peak as f64 / before as f64, http::metric(probes, "roadstead_snapshot_last_duration_seconds").await?))
 }
 
 /// Writes all files to disk and empties the page cache. Without the necessary rights, drops only the pages of this folder. Returns how the

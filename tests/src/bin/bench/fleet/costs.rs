@@ -3,13 +3,14 @@
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use roadstead_tests::http;
 use roadstead_tests::played::fleet::{AWAKE_SHARE, PlayedFleet};
 use roadstead_tests::played::traffic::{Call, Traffic};
 use serde::Serialize;
 
-use crate::report::Check;
+use super::start::Scale;
+use crate::report::{Check, percentile};
 
 const MIB: f64 = 1024.0 * 1024.0;
 /// The time in which the calls at the end of a period are answered.
@@ -36,10 +37,8 @@ impl Delays {
 
     pub(super) fn of(traffic: &Traffic, kinds: &[Call], period: &Range<Instant>) -> Self {
         let all = kinds.iter().flat_map(|kind| traffic.delays(*kind, period));
-        let mut sorted = Vec::from_iter(all.map(|(_, took)| took.as_secs_f64() * 1e3));
-        sorted.sort_by(f64::total_cmp);
-        let at = |percent: usize| sorted.get((sorted.len() * percent).div_ceil(100).saturating_sub(1)).copied().unwrap_or(f64::NAN);
-        Self { calls: sorted.len(), p50_ms: at(50), p99_ms: at(99), max_ms: at(100) }
+        let all = Vec::from_iter(all.map(|(_, took)| took.as_secs_f64() * 1e3));
+        Self { calls: all.len(), p50_ms: percentile(&all, 0.5), p99_ms: percentile(&all, 0.99), max_ms: percentile(&all, 1.0) }
     }
 }
 
@@ -60,9 +59,6 @@ pub(super) struct Costs {
     get: Delays,
     status: Delays,
     page: Delays,
-    /// The slowest `place` or `get`.
-    #[serde(skip)]
-    pub(super) slowest_call: Duration,
 }
 
 impl Costs {
@@ -70,23 +66,23 @@ impl Costs {
     pub(super) async fn measure(fleet: &mut PlayedFleet, traffic: &Traffic, length: Duration) -> Result<Self> {
         let leader = fleet.group.leader().await?;
         let probes = fleet.group.replica(leader).probes;
-        let (before, counted) = (http::get(probes, "/metrics").await?, fleet.witness.counts());
+        let (before, counted) = (counters(probes).await?, fleet.witness.counts());
         let used = fleet.group.process(leader)?.processor_time()?;
         let period = Delays::period(length).await;
         let (seconds, counts, process) = (period.start.elapsed().as_secs_f64(), fleet.witness.counts(), fleet.group.process(leader)?);
         let (used, memory) = (process.processor_time()? - used, process.memory("VmRSS")?);
-        let after = http::get(probes, "/metrics").await?;
-        let increase = |name: &str| Ok::<_, anyhow::Error>(metric(&after, name)? - metric(&before, name)?);
+        let after = counters(probes).await?;
+        let [log_bytes, log_entries, elections] = std::array::from_fn(|index| after[index] - before[index]);
         let [place, get, status, page] =
             [Call::Place, Call::Get, Call::Status, Call::Page].map(|kind| Delays::of(traffic, &[kind], &period));
         let costs = Self {
-            tenants: fleet.acknowledged.count(),
+            tenants: fleet.ledger.counts().0,
             clusters: fleet.size.clusters,
             leader_cores: used.as_secs_f64() / seconds,
             leader_mib: memory as f64 / MIB,
-            log_bytes_per_second: increase("roadstead_log_written_bytes_total")? / seconds,
-            log_entries_per_second: increase("roadstead_raft_applied_index")? / seconds,
-            elections: increase("roadstead_raft_term")?,
+            log_bytes_per_second: log_bytes / seconds,
+            log_entries_per_second: log_entries / seconds,
+            elections,
             wakes_per_second: (counts.wakes - counted.wakes) as f64 / seconds,
             backups_per_second: (counts.backups - counted.backups) as f64 / seconds,
             moves: counts.moves - counted.moves,
@@ -95,10 +91,14 @@ impl Costs {
             get,
             status,
             page,
-            slowest_call: Duration::try_from_secs_f64(place.max_ms.max(get.max_ms) / 1e3).context("no call was answered")?,
         };
         eprintln!("{}", serde_json::to_string(&costs)?);
         Ok(costs)
+    }
+
+    /// A call that takes longer than the slowest `place` or `get` of this period counts as slow.
+    pub(super) fn slow_call(&self) -> Duration {
+        Duration::try_from_secs_f64(self.place.max_ms.max(self.get.max_ms) / 1e3).unwrap_or_default()
     }
 
     /// The costs that must grow no faster than the fleet. A small fleet has too few calls for a p99.
@@ -115,8 +115,8 @@ impl Costs {
 
     /// Checks that the load was as planned, and that the leader has stayed.
     #[expect(clippy::cast_precision_loss, reason = "counts are far below 2^52")]
-    pub(super) fn checks(&self, idle_seconds: u64, tenants: u32) -> Vec<Check> {
-        let planned = f64::from(tenants) * AWAKE_SHARE / idle_seconds as f64;
+    pub(super) fn checks(&self, scale: Scale) -> Vec<Check> {
+        let planned = f64::from(scale.tenants) * AWAKE_SHARE / scale.idle as f64;
         vec![
             Check::at_least("wakes per second", self.wakes_per_second, planned * LEAST_LOAD),
             Check::at_least("moves", self.moves as f64, 1.0),
@@ -125,7 +125,12 @@ impl Costs {
     }
 }
 
-fn metric(metrics: &str, name: &str) -> Result<f64> {
-    let value = metrics.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok());
-    value.with_context(|| format!("the replica has no metric {name}"))
+/// The bytes and the entries that a replica has written to its log, and its term.
+async fn counters(probes: std::net::SocketAddr) -> Result<[f64; 3]> {
+    let metric = |name| http::metric(probes, name);
+    Ok([
+        metric("roadstead_log_written_bytes_total").await?,
+        metric("roadstead_raft_applied_index").await?,
+        metric("roadstead_raft_term").await?,
+    ])
 }

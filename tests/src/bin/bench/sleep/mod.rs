@@ -10,14 +10,6 @@ use serde_json::json;
 
 use crate::report::{Check, Report};
 
-/// The smallest figure that this share of the figures does not exceed.
-fn percentile(figures: &[f64], share: f64) -> f64 {
-    let mut sorted = figures.to_vec();
-    sorted.sort_by(f64::total_cmp);
-    let place = (1..=sorted.len()).position(|count| count as f64 >= share * sorted.len() as f64);
-    place.map_or(f64::NAN, |place| sorted[place])
-}
-
 /// `density`: what a made-up load of sleepers needs with the recommended share, as in `roadstead simulate --density`.
 pub(crate) fn density() -> Result<Report> {
     let found = run(&Load::default()).map_err(|why| anyhow!(why))?;

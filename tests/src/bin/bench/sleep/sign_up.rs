@@ -10,8 +10,7 @@ use roadstead_tests::shops::Clusters;
 use roadstead_tests::testbed::EntryKind;
 use serde_json::json;
 
-use super::percentile;
-use crate::report::{Check, Report, median};
+use crate::report::{Check, Report, median, percentile};
 
 const ASK_EVERY: Duration = Duration::from_millis(20);
 

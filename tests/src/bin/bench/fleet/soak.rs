@@ -1,0 +1,116 @@
+//! `soak`: the fleet of `fleet` for an hour, with as many deletions as sign-ups, under one fault after the other. Checks that the
+//! service's memory, descriptors and files level off, and that nothing is lost or runs twice.
+
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use clap::Parser;
+use roadstead_tests::http;
+use roadstead_tests::played::faults::{Fault, Faults, STEADY};
+use roadstead_tests::played::fleet::{PlayedFleet, REPLICAS};
+use roadstead_tests::played::traffic::Churn;
+use serde::Serialize;
+use serde_json::json;
+use tokio::runtime::Handle;
+
+use super::start::{COHORTS, OBSERVATION, Scale};
+use crate::report::{Check, Report};
+
+/// How long each fault lasts, and the pause after it.
+const FAULT_LASTS: Duration = Duration::from_secs(20);
+/// A figure levels off if its peak in the last third of the run is at most this multiple of its peak before.
+const GROWTH: f64 = 1.2;
+const MIB: f64 = 1024.0 * 1024.0;
+
+/// Settings. The thresholds for passing assume the default values.
+#[derive(Clone, Debug, Parser)]
+#[command(name = "roadstead-bench soak", disable_help_subcommand = true)]
+pub(super) struct Settings {
+    #[command(flatten)]
+    scale: Scale,
+    #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u64).range(3..=300))]
+    minutes: u64,
+    /// The replicas begin with this program, an earlier release, and are upgraded one by one.
+    #[arg(long)]
+    earlier: Option<PathBuf>,
+}
+
+/// What the replica [`STEADY`] uses at one time.
+#[derive(Clone, Copy, Debug, Serialize)]
+struct Sample {
+    second: u64,
+    memory_mib: f64,
+    descriptors: f64,
+    snapshot_mib: f64,
+    log_mib: f64,
+}
+
+impl Sample {
+    #[expect(clippy::cast_precision_loss, reason = "bytes are far below 2^52")]
+    async fn take(fleet: &mut PlayedFleet, began: Instant) -> Result<Self> {
+        let (probes, log) = (fleet.group.replica(STEADY).probes, fleet.group.replica(STEADY).data.join("log"));
+        let files = std::fs::read_dir(log)?.flatten().filter_map(|file| file.metadata().ok());
+        let process = fleet.group.process(STEADY)?;
+        Ok(Self {
+            second: began.elapsed().as_secs(),
+            memory_mib: process.memory("VmRSS")? as f64 / MIB,
+            descriptors: std::fs::read_dir(format!("/proc/{}/fd", process.id()))?.count() as f64,
+            snapshot_mib: http::metric(probes, "roadstead_snapshot_last_size_bytes").await? / MIB,
+            log_mib: files.map(|file| file.len()).sum::<u64>() as f64 / MIB,
+        })
+    }
+}
+
+/// The peak of a figure in the last third of the samples, divided by its peak before.
+fn growth(samples: &[Sample], figure: fn(&Sample) -> f64) -> f64 {
+    let (before, last) = samples.split_at(samples.len() * 2 / 3);
+    let peak = |samples: &[Sample]| samples.iter().map(figure).fold(0.0, f64::max);
+    peak(last) / peak(before)
+}
+
+#[expect(clippy::cast_precision_loss, reason = "counts are far below 2^52")]
+pub(super) async fn run(settings: &Settings, engines: &Handle) -> Result<Report> {
+    let (mut faults, group) = Faults::start_group(settings.earlier.clone()).await?;
+    let (mut fleet, traffic) = settings.scale.settled(group, Churn::SignUpsAndDeletions, engines).await?;
+    if settings.earlier.is_some() {
+        Faults::upgrade(&mut fleet.group).await?;
+        eprintln!("all replicas are upgraded");
+    }
+    fleet.begin_operations(COHORTS, OBSERVATION).await?;
+    let (began, mut samples, mut schedule) = (Instant::now(), Vec::new(), Fault::ALL.into_iter().cycle());
+    while let Some(fault) = schedule.next().filter(|_| began.elapsed().as_secs() < settings.minutes * 60) {
+        faults.cause(fault, &mut fleet, FAULT_LASTS).await?;
+        tokio::time::sleep(FAULT_LASTS).await;
+        let sample = Sample::take(&mut fleet, began).await?;
+        eprintln!("after {fault:?}: {sample:.0?}, {:?}", fleet.witness.counts());
+        samples.push(sample);
+    }
+    // A replica that has ended by itself would otherwise look like one that does not answer.
+    for number in 1..=REPLICAS {
+        let process = fleet.group.process(number)?;
+        anyhow::ensure!(process.ended()?.is_none(), "replica {number} has ended:\n{}", process.log_tail());
+    }
+    traffic.stop(&fleet).await?;
+    fleet.verify().await?;
+
+    let level = |what: &str, figure| {
+        Check::at_most(&format!("{what}: peak in the last third, divided by that before"), growth(&samples, figure), GROWTH)
+    };
+    let (counts, (placed, deleted)) = (fleet.witness.counts(), fleet.ledger.counts());
+    let value = growth(&samples, |sample| sample.memory_mib);
+    Ok(Report {
+        bench: "soak",
+        unit: "growth of a replica's memory",
+        value,
+        ratio: value / GROWTH,
+        checks: vec![
+            level("memory", |sample| sample.memory_mib),
+            level("descriptors", |sample| sample.descriptors),
+            level("stored state", |sample| sample.snapshot_mib),
+            level("the log's folder", |sample| sample.log_mib),
+            Check::at_least("faults", samples.len() as f64, Fault::ALL.len() as f64),
+        ],
+        details: json!({"placed": placed, "deleted": deleted, "wakes": counts.wakes, "moves": counts.moves, "samples": samples}),
+    })
+}
