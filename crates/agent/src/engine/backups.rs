@@ -67,6 +67,8 @@ struct Known {
     failed: Option<(Work, Revision, Instant)>,
     /// Whether a backup has been overdue since the cluster fell behind its schedules.
     is_late: bool,
+    /// Whether the last search has found work, even if that work could not begin.
+    is_due: bool,
     /// The restore for which the tenant stops, and when the class expects the end of that stop.
     stop_due: Option<(Revision, Timestamp)>,
     /// When a restore has written the volumes.
@@ -162,11 +164,9 @@ impl Backups {
             let newest = backup.record.newest.as_ref();
             let is_overdue = newest.zip(backup.policy.as_ref()).is_some_and(|(last, it)| now.since(last.time).0 > it.every.0 / 4 * 5);
             known.is_late = self.pace.shortfall().is_some() && (known.is_late || is_overdue && tenant.intent.role == Role::Run);
-            let Some(work) = next(&tenant.intent, &backup, (newest, self.woken.contains(&id)), (seen, step), now)
-                .filter(|work| known.may_begin(*work, key, &backup))
-            else {
-                continue;
-            };
+            let work = next(&tenant.intent, &backup, (newest, self.woken.contains(&id)), (seen, step), now);
+            known.is_due = work.is_some();
+            let Some(work) = work.filter(|work| known.may_begin(*work, key, &backup)) else { continue };
             // Failed work goes last, so that a broken store does not take every turn.
             let (is_scheduled, priority) = (
                 matches!(work, Work::BackUp(Cause::Scheduled, _) | Work::Verify(Cause::Scheduled)),
@@ -280,6 +280,11 @@ impl Backups {
 
     pub(super) fn is_active(&self, id: TenantId) -> bool {
         self.tenants.get(&id).is_some_and(|known| known.running.is_some())
+    }
+
+    /// Whether the tenant has no work and no news.
+    pub(super) fn is_idle(&self, id: TenantId) -> bool {
+        self.tenants.get(&id).is_none_or(|known| !known.is_due && known.running.is_none() && known.unconfirmed.is_empty())
     }
 
     /// The tenants whose volumes are in use.

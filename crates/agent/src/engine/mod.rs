@@ -304,6 +304,8 @@ impl<I: Interpreter> Engine<I> {
     fn receive_intent(&mut self, message: &v1::WatchIntentResponse) {
         let awaits_reports = |intent: &ReceivedIntent| intent.cluster().tenants.iter().any(|tenant| tenant.restore.awaits_reports);
         let (before, was_restoring) = (self.intent.generation(), awaits_reports(&self.intent));
+        let named = || message.tenants.iter().filter_map(|tenant| roadstead_wire::values::tenant_id(&tenant.uid));
+        named().for_each(|id| self.observations.end_rest(id));
         let Some(changed) = self.intent.receive(message) else { return };
         // Reports are repeated if their meaning for the placement service may have changed: after a change that does not affect the
         // cluster, and after the wait of a restore, during which the service drops the troubles of newer epochs. Each backup is such a
@@ -312,8 +314,7 @@ impl<I: Interpreter> Engine<I> {
         if is_new && changed.is_empty() && message.tenants.is_empty() || was_restoring && !awaits_reports(&self.intent) {
             self.reporter.repeat();
         } else if is_new {
-            let named = message.tenants.iter().filter_map(|tenant| roadstead_wire::values::tenant_id(&tenant.uid));
-            self.reporter.repeat_tenants(named.filter(|id| !changed.contains(id)));
+            self.reporter.repeat_tenants(named().filter(|id| !changed.contains(id)));
         }
         self.superseded.follow(&self.intent);
         self.deletion_marks.follow(&self.interpreter, &self.intent);
@@ -345,7 +346,7 @@ impl<I: Interpreter> Engine<I> {
         }
     }
 
-    /// Lets tenants fall asleep and wake. The steps of the last round count only if they `are_current`.
+    /// Lets tenants fall asleep and wake. The steps of the last round count, and resting tenants are asked for requests, only if they `are_current`.
     fn follow_sleepers(&mut self, are_current: bool) {
         let is_judged = are_current && !self.sleepers.is_empty() && self.planner.has_decided(self.intent.generation());
         let steps = self.planner.steps().iter().filter(|_| is_judged);
@@ -355,7 +356,8 @@ impl<I: Interpreter> Engine<I> {
             condition: conditions.get(&id).copied(),
             is_backed_up: self.backups.is_active(id),
         };
-        let changed = self.sleepers.follow(&self.interpreter, self.intent.tenants(), facts_of, self.clock.now());
+        let is_skipped = |id| !are_current && self.observations.rests(id);
+        let changed = self.sleepers.follow(&self.interpreter, self.intent.tenants(), facts_of, is_skipped, self.clock.now());
         changed.iter().for_each(|(id, decided)| self.intent.decide(*id, *decided));
         if !changed.is_empty() {
             self.follow_intent(changed.into_iter().map(|(id, _)| id).collect());
@@ -369,7 +371,11 @@ impl<I: Interpreter> Engine<I> {
     fn begin_backups(&mut self) {
         let generation = self.intent.generation();
         if self.fence.covers(generation) && self.planner.has_decided(generation) && self.backups.take_turn() {
-            let settled = self.planner.steps().iter().filter(|(id, _)| self.observations.is_known(*id) && !self.workers.has(*id));
+            let settled = self
+                .planner
+                .steps()
+                .iter()
+                .filter(|(id, _)| !self.observations.rests(*id) && self.observations.is_known(*id) && !self.workers.has(*id));
             let tenants = settled.filter_map(|(id, step)| Some((*id, self.observations.tenant(*id)?, step)));
             self.backups.begin(&self.interpreter, &self.intent, tenants, roadstead_wire::backup::wall_time());
         }
@@ -511,10 +517,12 @@ impl<I: Interpreter> Engine<I> {
                 return Ok(());
             }
         };
+        let omitted = self.reporter.prepare(self.observations.resting());
         let sources = status::Sources {
             generation: self.fence.generation(),
             intent: &self.intent,
             observations: &self.observations,
+            omitted: &omitted,
             planner: &self.planner,
             orphans: &self.orphans,
             workers: &self.workers,
@@ -530,7 +538,11 @@ impl<I: Interpreter> Engine<I> {
         self.reporter.add_notices(self.interpreter.take_notices());
         self.reporter.add_notices(self.superseded.notices.take());
         let name_of = |id| self.intent.tenants().get(&id).map(|tenant| &tenant.intent.name);
-        self.reporter.send(&sources.collect(&facts, |tenant| self.interpreter.gate_state(tenant)), name_of, reports)
+        self.reporter.send(&sources.collect(&facts, |tenant| self.interpreter.gate_state(tenant)), name_of, reports)?;
+        // Without the key, the search for backups has not run.
+        let is_idle = |id: &&TenantId| self.intent.key().is_some() && self.backups.is_idle(**id) && !self.workers.has(**id);
+        self.reporter.quiet().iter().filter(is_idle).for_each(|id| self.observations.rest(*id));
+        Ok(())
     }
 
     /// Observes all tenants and runs a round at once. Returns how many tenants need no action. Only used by benchmarks.

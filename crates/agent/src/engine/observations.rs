@@ -33,6 +33,8 @@ pub(super) struct Observations {
     /// Tenants whose state is unknown, for example because a worker has changed them since the last observation. The agent neither changes
     /// nor reports these tenants.
     unknown: BTreeSet<TenantId>,
+    /// See [`Self::rest`].
+    resting: BTreeSet<TenantId>,
     /// Set while the cluster cannot be observed: the time of the first failure, and the last error.
     failing: Option<(Instant, Failed)>,
 }
@@ -41,11 +43,34 @@ impl Observations {
     /// Schedules a new observation of the tenant for the next round.
     pub(super) fn mark_outdated(&mut self, id: TenantId) {
         self.outdated.insert(id);
+        self.resting.remove(&id);
+    }
+
+    /// Marks a sleeper that needs no action, backup or report. Most tenants are such sleepers, so the searches for backups and reports pass
+    /// over them. The mark ends with the tenant's next observation, so also when all tenants are observed.
+    pub(super) fn rest(&mut self, id: TenantId) {
+        if self.current(id).is_some() {
+            self.resting.insert(id);
+        }
+    }
+
+    pub(super) fn rests(&self, id: TenantId) -> bool {
+        self.resting.contains(&id)
+    }
+
+    /// Sorted by id.
+    pub(super) fn resting(&self) -> impl Iterator<Item = TenantId> {
+        self.resting.iter().copied()
+    }
+
+    /// Ends a tenant's rest after a change that needs no new observation.
+    pub(super) fn end_rest(&mut self, id: TenantId) {
+        self.resting.remove(&id);
     }
 
     /// Discards the last observation of a tenant, because a worker may have changed the tenant in the meantime.
     pub(super) fn mark_unknown(&mut self, id: TenantId) {
-        self.outdated.insert(id);
+        self.mark_outdated(id);
         self.unknown.insert(id);
     }
 
@@ -73,6 +98,7 @@ impl Observations {
                 debug!(%error, "the cluster cannot be observed yet");
                 let since = self.failing.take().map_or_else(Instant::now, |(since, _)| since);
                 self.failing = Some((since, error));
+                self.resting.clear();
                 return false;
             }
         };
@@ -178,6 +204,23 @@ mod tests {
         assert!(!observations.has_outdated());
         observations.retry_unknown();
         assert!(refresh(&mut observations, &cluster, false) && observations.is_known(TENANT));
+    }
+
+    #[tokio::test]
+    async fn a_tenant_rests_only_while_its_observation_is_current() {
+        let (cluster, mut observations) = (TestCluster::new(0, false), Observations::default());
+        for end in [Observations::mark_outdated, Observations::mark_unknown, Observations::end_rest] {
+            refresh(&mut observations, &cluster, false);
+            observations.rest(TENANT);
+            assert!(observations.rests(TENANT));
+            end(&mut observations, TENANT);
+            assert!(!observations.rests(TENANT));
+        }
+        observations.rest(TENANT);
+        cluster.is_observable.store(false, Ordering::Relaxed);
+        refresh(&mut observations, &cluster, false);
+        observations.rest(TENANT);
+        assert!(!observations.rests(TENANT));
     }
 
     #[tokio::test(start_paused = true)]

@@ -44,10 +44,11 @@ impl Sleepers {
         interpreter: &impl Interpreter,
         tenants: &BTreeMap<TenantId, DesiredTenant>,
         facts_of: impl Fn(TenantId) -> Facts<'a>,
+        is_skipped: impl Fn(TenantId) -> bool,
         now: Timestamp,
     ) -> Vec<(TenantId, Decided)> {
-        self.0.retain(|id, _| tenants.get(id).is_some_and(DesiredTenant::keeps_sleep));
-        for (id, tenant) in tenants {
+        self.0.retain(|id, _| is_skipped(*id) || tenants.get(id).is_some_and(DesiredTenant::keeps_sleep));
+        for (id, tenant) in tenants.iter().filter(|(id, _)| !is_skipped(**id)) {
             let Some(rendered) = tenant.rendered.as_ref().ok().filter(|_| tenant.keeps_sleep()) else { continue };
             let Facts { seen, condition, is_backed_up } = facts_of(*id);
             if let Some(seen) = seen.filter(|_| !self.0.contains_key(id)) {
@@ -85,8 +86,8 @@ impl Sleepers {
         self.0.get(&id)?.obstacle.as_deref()
     }
 
-    /// The tenants that should run here, except those that were not judged yet.
-    pub(super) fn report(&self, tenants: &BTreeMap<TenantId, DesiredTenant>) -> Vec<SeenSleep> {
+    /// The tenants that should run here, except those that were not judged yet, and those in `omitted`, which is sorted.
+    pub(super) fn report(&self, tenants: &BTreeMap<TenantId, DesiredTenant>, omitted: &[TenantId]) -> Vec<SeenSleep> {
         let seen = |tenant: &DesiredTenant| {
             let (activity, answered) = match self.0.get(&tenant.intent.id).filter(|_| tenant.keeps_sleep()) {
                 Some(known) => known.sleeper.report(),
@@ -95,6 +96,10 @@ impl Sleepers {
             };
             Some(SeenSleep { id: tenant.intent.id, epoch: tenant.intent.epoch, activity, answered })
         };
-        tenants.values().filter(|tenant| tenant.intent.should_run()).filter_map(seen).collect()
+        tenants
+            .iter()
+            .filter(|(id, tenant)| omitted.binary_search(id).is_err() && tenant.intent.should_run())
+            .filter_map(|(_, tenant)| seen(tenant))
+            .collect()
     }
 }

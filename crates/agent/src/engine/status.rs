@@ -50,6 +50,8 @@ pub(super) struct ClusterStatus<'a> {
     pub(super) intent: &'a [TenantIntent],
     /// The tenants whose status is known, sorted by id.
     pub(super) tenants: Vec<TenantStatus<'a>>,
+    /// The tenants that [rest](Observations::rest), and whose last report still holds; sorted. They are not in `tenants` and `sleep`.
+    pub(super) omitted: &'a [TenantId],
     /// Tenants in the cluster that the intent does not name.
     pub(super) orphans: Vec<(TenantId, &'a TenantSeen)>,
     /// The namespaces of these tenants; `None` until they are known.
@@ -93,6 +95,8 @@ pub(super) struct Sources<'a> {
     pub(super) generation: Revision,
     pub(super) intent: &'a ReceivedIntent,
     pub(super) observations: &'a Observations,
+    /// See [`ClusterStatus::omitted`].
+    pub(super) omitted: &'a [TenantId],
     pub(super) planner: &'a Planner,
     pub(super) orphans: &'a Orphans,
     pub(super) workers: &'a Workers,
@@ -115,6 +119,7 @@ impl<'a> Sources<'a> {
             generation,
             intent,
             observations,
+            omitted,
             planner,
             orphans,
             workers,
@@ -135,6 +140,7 @@ impl<'a> Sources<'a> {
             is_settled: is_decided && workers.are_idle() && observations.are_complete(),
             intent: &intent.cluster().tenants,
             tenants: self.tenants(is_decided),
+            omitted,
             uid: &facts.uid,
             cluster: intent.cluster_name(),
             capacity: orphans.are_known().then_some(&facts.capacity),
@@ -153,7 +159,7 @@ impl<'a> Sources<'a> {
             entry: intent.entry_support().map(|support| ClusterEntry { support: Some(support.clone()), ..facts.entry.clone() }),
             secrets: intent.secrets_report(),
             backups: backups.report(),
-            sleep: if is_decided { sleepers.report(intent.tenants()) } else { Vec::new() },
+            sleep: if is_decided { sleepers.report(intent.tenants(), omitted) } else { Vec::new() },
             static_volumes: &facts.static_volumes,
             mover_support: mover_support.clone(),
             shared_drivers,
@@ -169,9 +175,11 @@ impl<'a> Sources<'a> {
     /// Returns the status of all tenants whose state is known. While the cluster cannot be observed, returns every tenant with the cause of
     /// the failure.
     fn tenants(&self, is_decided: bool) -> Vec<TenantStatus<'a>> {
-        let steps: BTreeMap<TenantId, &Step> = self.planner.steps().iter().map(|(id, step)| (*id, step)).collect();
+        let steps = self.planner.steps().iter().filter(|(id, _)| self.omitted.binary_search(id).is_err());
+        let steps: BTreeMap<TenantId, &Step> = steps.map(|(id, step)| (*id, step)).collect();
         let is_failing = self.observations.failure().is_some();
-        let is_known = |id: TenantId| is_failing || is_decided && self.observations.is_known(id);
+        let is_known =
+            |id: TenantId| self.omitted.binary_search(&id).is_err() && (is_failing || is_decided && self.observations.is_known(id));
         let status = |intent: &'a TenantIntent| {
             let (seen, condition) = (self.seen(intent.id)?, self.condition(intent.id, steps.get(&intent.id).copied())?);
             // The worker may have changed the tenant since the last observation, so the tenant is reported after the worker has finished.

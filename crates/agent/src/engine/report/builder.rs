@@ -5,8 +5,10 @@ use std::collections::BTreeMap;
 use prost::Message;
 use roadstead_api::v1;
 use roadstead_core::model::migration::{MoverSupport, ObservedProgress};
+use roadstead_core::model::sleep::Activity;
 use roadstead_core::model::static_volumes::StaticVolumes;
 use roadstead_core::model::{Capacity, ClusterDetails, ClusterEntry, ClusterInfo, GrowthRoom, Revision, TenantId};
+use roadstead_core::reconcile::Condition;
 use roadstead_wire::{details, inventory, movers, values};
 
 use super::sleep::SleepReports;
@@ -30,6 +32,8 @@ pub(super) struct ReportBuilder {
     accepted: Contents,
     waits: Waits,
     sleep: SleepReports,
+    /// The sleepers for which the last call of [`Self::build`] has found nothing to report.
+    pub(super) quiet: Vec<TenantId>,
     /// Notices for the next report.
     pub(super) notices: Notices,
     /// The revision in the placement service's request for a complete report; `None` if no such request is open.
@@ -88,6 +92,11 @@ impl ReportBuilder {
         self.accepted.tenants.remove(&id);
     }
 
+    /// Whether the next status may omit a tenant that has not changed.
+    pub(super) fn may_omit(&self, id: TenantId) -> bool {
+        self.complete_at.is_none() && self.accepted.tenants.contains_key(&id) && self.sleep.has_accepted(id)
+    }
+
     /// The troubles of the tenants in the last report.
     pub(super) fn troubles(&self) -> impl Iterator<Item = (TenantId, Option<&Trouble>)> {
         let tenants = self.sent.iter().flat_map(|sent| &sent.contents.tenants);
@@ -140,6 +149,7 @@ impl ReportBuilder {
         // still act on an older intent.
         let complete_at = self.complete_at.filter(|at| status.is_settled && status.generation.incarnation == at.incarnation);
         self.waits.has_trial = false;
+        self.quiet.clear();
         let mut tenants = self.tenants(status, complete_at.is_some());
         if complete_at.is_some() {
             tenants.extend(status.orphans.iter().filter_map(|(id, seen)| Some((*id, TenantReport::orphan(*id, seen)?))));
@@ -161,7 +171,9 @@ impl ReportBuilder {
                 .map(Vec::from),
         };
         let notices = self.notices.take();
-        let sleep = if status.sleep.is_empty() { Vec::new() } else { self.sleep.news(&status.sleep, status.time) };
+        let sleep = if status.sleep.is_empty() { Vec::new() } else { self.sleep.news(&status.sleep, status.omitted, status.time) };
+        let seen_asleep = |id: &TenantId| status.sleep.binary_search_by_key(id, |seen| seen.id).ok().map(|index| &status.sleep[index]);
+        self.quiet.retain(|id| seen_asleep(id).is_some_and(|seen| seen.activity == Activity::Asleep && self.sleep.is_accepted(seen)));
         let has_secrets = self.secrets.as_ref() != status.secrets;
         if contents.is_empty()
             && notices.is_empty()
@@ -235,6 +247,8 @@ impl ReportBuilder {
             let accepted = self.accepted.tenants.get(&id);
             let mut report = TenantReport::new(tenant, status.cluster, accepted, &mut self.waits, status.time);
             if !is_complete && accepted == Some(&report) {
+                let sleeps = tenant.intent.sleeps() && tenant.intent.copy.is_none() && tenant.condition == Condition::Stopped;
+                self.quiet.extend((sleeps && report.trouble().is_none()).then_some(id));
                 continue;
             }
             let is_full = bytes >= MAX_FULL_BYTES;
@@ -248,7 +262,7 @@ impl ReportBuilder {
             tenants.insert(id, report);
         }
         let is_reported = |id: &TenantId| status.tenants.binary_search_by_key(id, |tenant| tenant.intent.id).is_ok();
-        self.accepted.tenants.retain(|id, _| is_reported(id));
+        self.accepted.tenants.retain(|id, _| status.omitted.binary_search(id).is_ok() || is_reported(id));
         // A tenant has no status while a worker changes it, but the tenant may still be waiting.
         self.waits.retain(|id| status.intent.binary_search_by_key(&id, |intent| intent.id).is_ok());
         tenants

@@ -113,6 +113,23 @@ impl Reporter {
         }
     }
 
+    /// Must precede [`Self::send`]. Returns those of the `resting` tenants that its status should omit.
+    pub(super) fn prepare(&mut self, resting: impl Iterator<Item = TenantId>) -> Vec<TenantId> {
+        // The builder is reset here, while no report waits for an answer. If [`Self::repeat`] reset the builder, a later answer could mark
+        // the old contents as accepted again.
+        if Instant::now() >= self.repeat_at {
+            self.builder.repeat();
+            self.repeat_at = Instant::now() + REPEAT_EVERY;
+        }
+        std::mem::take(&mut self.to_repeat).into_iter().for_each(|id| self.builder.repeat_tenant(id));
+        resting.filter(|id| self.builder.may_omit(*id)).collect()
+    }
+
+    /// The sleepers whose present state the placement service knows, as of the last [`Self::send`].
+    pub(super) fn quiet(&self) -> &[TenantId] {
+        &self.builder.quiet
+    }
+
     /// Sends a report if something has changed, or if no report was sent for `alive_every`. Logs the troubles in the report. `name_of`
     /// returns the name of a tenant in the intent.
     ///
@@ -125,13 +142,6 @@ impl Reporter {
         reports: &mpsc::Sender<v1::ObserveRequest>,
     ) -> Result<(), Closed> {
         let now = Instant::now();
-        // The builder is reset here, while no report waits for an answer. If [`Self::repeat`] reset the builder, a later answer could mark
-        // the old contents as accepted again.
-        if now >= self.repeat_at {
-            self.builder.repeat();
-            self.repeat_at = now + REPEAT_EVERY;
-        }
-        std::mem::take(&mut self.to_repeat).into_iter().for_each(|id| self.builder.repeat_tenant(id));
         let Some(report) = self.builder.build(status, now >= self.alive_at) else { return Ok(()) };
         self.troubles.update(self.builder.troubles(), name_of);
         self.alive_at = now + self.alive_every;

@@ -20,8 +20,8 @@ pub(super) struct SleepReports {
 impl SleepReports {
     /// The changes for the next report. The answer to an order does not wait, because a caller does. Nor does the news that a tenant may
     /// sleep, without which orders are refused.
-    pub(super) fn news(&mut self, present: &[SeenSleep], now: Timestamp) -> Vec<SeenSleep> {
-        self.accepted.retain(|id, _| present.binary_search_by_key(id, |seen| seen.id).is_ok());
+    pub(super) fn news(&mut self, present: &[SeenSleep], omitted: &[TenantId], now: Timestamp) -> Vec<SeenSleep> {
+        self.accepted.retain(|id, _| omitted.binary_search(id).is_ok() || present.binary_search_by_key(id, |seen| seen.id).is_ok());
         let is_known_asleep = |seen: &SeenSleep| {
             self.accepted.get(&seen.id).is_some_and(|known| known.activity == Activity::Asleep && known.epoch == seen.epoch)
         };
@@ -43,6 +43,15 @@ impl SleepReports {
         self.accepted.extend(self.sent.drain(..).map(|seen| (seen.id, seen)));
     }
 
+    /// Whether the service has this report, and no waking is still to be reported.
+    pub(super) fn is_accepted(&self, seen: &SeenSleep) -> bool {
+        self.accepted.get(&seen.id) == Some(seen) && !self.woken.contains_key(&seen.id)
+    }
+
+    pub(super) fn has_accepted(&self, id: TenantId) -> bool {
+        self.accepted.contains_key(&id)
+    }
+
     pub(super) fn repeat(&mut self) {
         self.accepted.clear();
     }
@@ -59,7 +68,7 @@ mod tests {
     fn report(reports: &mut SleepReports, second: u64, epoch: u64, activity: Activity) -> Vec<Activity> {
         let seen =
             SeenSleep { id: TenantId(1), epoch: Epoch { index: epoch, ..Epoch::default() }, activity, answered: Revision::default() };
-        let sent = reports.news(&[seen], Timestamp(second * 1000));
+        let sent = reports.news(&[seen], &[], Timestamp(second * 1000));
         reports.accepted();
         sent.iter().map(|seen| seen.activity).collect()
     }

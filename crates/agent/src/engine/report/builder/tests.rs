@@ -58,6 +58,7 @@ fn status<'a>(intent: &'a TenantIntent, seen: &'a TenantSeen, condition: &Condit
 fn cluster<'a>(facts: &'a ClusterFacts, intent: &'a [TenantIntent], tenants: Vec<TenantStatus<'a>>) -> ClusterStatus<'a> {
     ClusterStatus {
         sleep: Vec::new(),
+        omitted: &[],
         generation: Revision::default(),
         is_settled: true,
         intent,
@@ -548,4 +549,29 @@ fn a_tenant_that_is_ready_between_its_crashes_is_blocked_only_soon_after_its_mov
         let blocked: Vec<bool> = reasons.map(|why| why.is_some_and(|why| why.contains("keeps crashing"))).collect();
         assert_eq!(blocked, [false, false, false, false, false, is_blocked]);
     }
+}
+
+#[test]
+fn a_sleeper_is_omitted_only_while_the_service_knows_its_state() {
+    use roadstead_core::model::sleep::{Decided, SeenSleep};
+
+    let (mut intents, facts, seen) = ([tenant(1)], ClusterFacts::default(), TenantSeen { stopped: true, ..TenantSeen::default() });
+    intents[0].decide(Decided::Asleep);
+    let (ids, mut builder) = ([intents[0].id], ReportBuilder::default());
+    let asleep = SeenSleep { id: ids[0], epoch: Epoch::default(), activity: Activity::Asleep, answered: Revision::default() };
+    let whole =
+        || ClusterStatus { sleep: vec![asleep], ..cluster(&facts, &intents, vec![status(&intents[0], &seen, &Condition::Stopped)]) };
+    for _ in 0..2 {
+        assert!(!builder.may_omit(ids[0]));
+        let report = builder.build(&whole(), false).expect("the sleeper is news");
+        assert_eq!((report.tenants.len(), report.sleep.len(), builder.quiet.len()), (1, 1, 0));
+        accept(&mut builder);
+        assert!(builder.build(&whole(), false).is_none() && builder.quiet == ids && builder.may_omit(ids[0]));
+        assert!(builder.build(&ClusterStatus { omitted: &ids, ..cluster(&facts, &intents, Vec::new()) }, false).is_none());
+        assert!(builder.build(&whole(), false).is_none(), "the omitted report is still known");
+        builder.repeat();
+    }
+    builder.build(&whole(), false);
+    builder.accepted(&v1::ObserveResponse { revision: Some(v1::Revision::default()), complete_wanted: true, ..Default::default() });
+    assert!(!builder.may_omit(ids[0]), "a complete report has every tenant");
 }
