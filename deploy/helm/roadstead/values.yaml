@@ -31,7 +31,7 @@ service:
   type: ClusterIP
   annotations: {}
 
-# The state is kept in memory: about 1 KiB per tenant, and up to 1.5 KiB while a snapshot is written.
+# The state is kept in memory. These limits suit up to 100,000 tenants; docs/reference/service.md has a table of sizes.
 resources:
   requests: {cpu: "1", memory: 1Gi}
   limits: {memory: 4Gi}

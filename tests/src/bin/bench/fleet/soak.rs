@@ -1,7 +1,7 @@
 //! `soak`: the fleet of `fleet` for an hour, with as many deletions as sign-ups, under one fault after the other. Checks that the
 //! service's memory, descriptors and files level off, and that nothing is lost or runs twice.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
@@ -50,15 +50,22 @@ impl Sample {
     #[expect(clippy::cast_precision_loss, reason = "bytes are far below 2^52")]
     async fn take(fleet: &mut PlayedFleet, began: Instant) -> Result<Self> {
         let (probes, log) = (fleet.group.replica(STEADY).probes, fleet.group.replica(STEADY).data.join("log"));
-        let files = std::fs::read_dir(log)?.flatten().filter_map(|file| file.metadata().ok());
         let process = fleet.group.process(STEADY)?;
         Ok(Self {
             second: began.elapsed().as_secs(),
             memory_mib: process.memory("VmRSS")? as f64 / MIB,
             descriptors: std::fs::read_dir(format!("/proc/{}/fd", process.id()))?.count() as f64,
             snapshot_mib: http::metric(probes, "roadstead_snapshot_last_size_bytes").await? / MIB,
-            log_mib: files.map(|file| file.len()).sum::<u64>() as f64 / MIB,
+            log_mib: bytes_below(&log) as f64 / MIB,
         })
+    }
+}
+
+/// A file that vanishes meanwhile does not count.
+fn bytes_below(path: &Path) -> u64 {
+    match std::fs::read_dir(path) {
+        Ok(entries) => entries.flatten().map(|entry| bytes_below(&entry.path())).sum(),
+        Err(_) => path.metadata().map_or(0, |file| file.len()),
     }
 }
 

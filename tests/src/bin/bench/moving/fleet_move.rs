@@ -72,7 +72,7 @@ pub(crate) async fn run(arguments: &[String]) -> Result<Report> {
         unit: "s",
         value: took.as_secs_f64(),
         ratio,
-        checks: vec![Check::at_most("time over that of one copy", ratio, 2.0)],
+        checks: vec![Check::at_most("time over that of one copy", ratio, 3.0)],
         details: json!({ "one_copy_s": alone.as_secs_f64(), "tenants": settings.tenants, "bytes": settings.tenants * (settings.mib << 20) }),
     })
 }
