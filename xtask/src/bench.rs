@@ -1,5 +1,7 @@
 //! `cargo xtask bench NAME`: builds in release mode and runs `roadstead-bench`.
 
+use std::process::Command;
+
 use anyhow::{Context, Result};
 
 use crate::command::{cargo, command, target};
@@ -13,21 +15,25 @@ const WITH_SOLVER: [&str; 3] = ["plan", "plan-small", "drain"];
 /// Benchmarks that run control planes of Kubernetes.
 const WITH_KUBERNETES: [&str; 8] = ["bridge", "adopt", "inventory", "place-beside-kube", "sync-noop", "agent-restart", "drift", "bring-up"];
 
-/// Runs a benchmark of the mover. These benchmarks need only the mover's own crate.
-fn copy(name: &str, arguments: &[String]) -> Result<bool> {
+/// A benchmark of the mover. These benchmarks need only the mover's own crate.
+fn copy(name: &str, arguments: &[String]) -> Command {
     let mut bench = cargo(&["bench", "--package", "roadstead-mover", "--bench", "copy", "--", name]);
-    Ok(bench.args(arguments).status().context("failed to run cargo bench")?.success())
+    bench.args(arguments);
+    bench
 }
 
-/// Builds and runs a benchmark. Returns whether the benchmark reached all its targets. The last line on stdout is the result as JSON.
-/// Benchmarks start the program that `ROADSTEAD_BIN` names, or else the release build.
+/// Builds and runs a benchmark. Returns whether all its checks have passed. The last line on stdout is the result as JSON.
 pub(crate) fn run(name: &str, arguments: &[String]) -> Result<bool> {
+    let succeeds = |mut bench: Command| Ok::<_, anyhow::Error>(bench.status().context("failed to start the benchmark")?.success());
+    Ok((name != "list" || succeeds(copy(name, arguments))?) && succeeds(prepare(name, arguments)?)?)
+}
+
+/// Builds a benchmark, sets its tools up, and returns its command. Benchmarks start the program that `ROADSTEAD_BIN` names, or else the
+/// release build.
+pub(crate) fn prepare(name: &str, arguments: &[String]) -> Result<Command> {
     if name.starts_with("copy-") {
         tools::rsync(&Step::open("bench-setup", false)?)?.map_err(anyhow::Error::msg)?;
-        return copy(name, arguments);
-    }
-    if name == "list" && !copy(name, arguments)? {
-        return Ok(false);
+        return Ok(copy(name, arguments));
     }
     // Do not build the simulator with these packages. Cargo would unite their features, and the benchmarks would contain the simulator's
     // deliberate faults.
@@ -46,6 +52,9 @@ pub(crate) fn run(name: &str, arguments: &[String]) -> Result<bool> {
     }
     if WITH_SOLVER.contains(&name) {
         bench.env("ROADSTEAD_SOLVER", tools::solver(&Step::open("bench-setup", false)?)?.map_err(anyhow::Error::msg)?);
+    }
+    if name == "soak" {
+        tools::faketime(&Step::open("bench-setup", false)?)?.map_err(anyhow::Error::msg)?;
     }
     if ["backup", "recover"].contains(&name) {
         tools::restic(&Step::open("bench-setup", false)?)?.map_err(anyhow::Error::msg)?;
@@ -66,5 +75,5 @@ pub(crate) fn run(name: &str, arguments: &[String]) -> Result<bool> {
         let step = Step::open("bench-setup", false)?;
         tools::kubernetes(&step)?.map_err(anyhow::Error::msg)?;
     }
-    Ok(bench.status().context("failed to start roadstead-bench")?.success())
+    Ok(bench)
 }

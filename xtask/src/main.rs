@@ -3,7 +3,7 @@
 //! Modules in reading order: [`command`] (commands of this workspace), [`step`] (one step: its commands and its outcome), [`summary`] (the results of
 //! all steps), [`tools`] (programs that are not Rust, fetched once into `.tools/`), [`rust_tests`] (test binaries), [`checks`] (the steps of
 //! `cargo xtask test`), [`purity`] (dependencies between crates), [`protos`] (buf), [`mod@reference`] (docs/reference/api.md), [`links`] (between
-//! Markdown pages), [`mod@bench`], [`fuzz`], [`dist`] (what people install), [`clients`] (packages for other languages), [`ui`] (the page of
+//! Markdown pages), [`mod@bench`], [`bench_all`], [`fuzz`], [`dist`] (what people install), [`clients`] (packages for other languages), [`ui`] (the page of
 //! `roadstead ui`), [`clusters`] (real clusters to try a change by hand).
 
 mod command;
@@ -19,6 +19,7 @@ mod protos;
 mod reference;
 mod links;
 mod bench;
+mod bench_all;
 mod fuzz;
 mod dist;
 mod clients;
@@ -70,7 +71,7 @@ enum Verb {
     },
     /// Build and run one benchmark in release mode. The last line is its result as JSON.
     Bench {
-        /// The benchmark's name. `cargo xtask bench list` lists all names.
+        /// The benchmark's name. `list` lists all names. `all` runs all of them, or the named ones, and writes the benchmarks page.
         name: String,
         /// Arguments for the benchmark, such as `--rounds 5`.
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
@@ -113,6 +114,7 @@ fn main() -> std::process::ExitCode {
         Verb::Simulate { seeds } => checks::simulate(&seeds),
         Verb::Fuzz { parser, minutes } => fuzz::run(parser, minutes),
         Verb::Clusters { verb: ClustersVerb::Up { count, full } } => clusters::up(count, full),
+        Verb::Bench { name, arguments } if name == "all" => bench_all::run(&arguments),
         Verb::Bench { name, arguments } => bench::run(&name, &arguments),
         Verb::Dist(options) => dist::build(&options),
         Verb::Clients => clients::write_packages(),
