@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use rustix::fs::{Mode, OFlags};
 use tempfile::TempDir;
 
 const MIB: usize = 1 << 20;
@@ -171,6 +172,24 @@ pub(crate) fn read_and_write(from: &Path, to: &Path) -> Result<Duration> {
         }
     }
     sync(to)?;
+    Ok(start.elapsed())
+}
+
+/// Reads the files of a folder from the disk itself, all at the same time.
+pub(crate) fn read_back(folder: &Path) -> Result<Duration> {
+    const SECTOR_BYTES: usize = 4096;
+    let read = |path: PathBuf| -> Result<()> {
+        let mut file = File::from(rustix::fs::open(path, OFlags::RDONLY | OFlags::DIRECT, Mode::empty())?);
+        let mut buffer = vec![0; MIB + SECTOR_BYTES];
+        let aligned = buffer.as_ptr().align_offset(SECTOR_BYTES);
+        while file.read(&mut buffer[aligned..aligned + MIB])? > 0 {}
+        Ok(())
+    };
+    let start = Instant::now();
+    std::thread::scope(|scope| {
+        let readers = Vec::from_iter(fs::read_dir(folder)?.map(|entry| scope.spawn(move || read(entry?.path()))));
+        readers.into_iter().try_for_each(|reader| reader.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+    })?;
     Ok(start.elapsed())
 }
 

@@ -60,7 +60,7 @@ fn run(arguments: &[String]) -> Result<bool> {
             println!("copy-noop    time of a round in which nothing changed, against a bare stat walk");
             println!("copy-pages   bytes sent after 1 % of a database's pages changed");
             println!("copy-sparse  bytes sent and time for a file of 32 GiB with 1 GB of data, against rsync");
-            println!("copy-bulk    rate for 8 GiB, against TLS alone and the disk alone");
+            println!("copy-bulk    rate for 8 GiB, against a disk copy with its read-back");
             println!("copy-million memory of each side for a folder with 1,000,000 files");
             Ok(true)
         }
@@ -163,21 +163,21 @@ fn sparse(folders: &Folders, scale: f64) -> Result<Report> {
 fn bulk(folders: &Folders, scale: f64) -> Result<Report> {
     let bytes = data::bulk(&folders.from, scale)? as f64;
     let plain = folders.fresh("disk")?;
-    let disk = data::read_and_write(&folders.from, &plain)?;
+    let (copied, read_back) = (data::read_and_write(&folders.from, &plain)?, data::read_back(&plain)?);
     // Remove the plain copy, so that the mover has as much free memory and disk space as the plain copy had.
     std::fs::remove_dir_all(plain)?;
     data::sync(&folders.from)?;
     let tls = peers::tls_alone(bytes as u64)?;
     let mut pair = Pair::new(folders)?;
     let (ours, _) = pair.round()?;
-    let bound = disk.max(tls);
+    let disk = copied + read_back;
     Ok(Report {
         bench: "copy-bulk",
         unit: "MiB/s",
         value: bytes / MIB / ours.as_secs_f64(),
-        ratio: ratio(bound, ours),
-        checks: vec![Check::at_least("rate over the slower of TLS and disk", ratio(bound, ours), 0.8)],
-        details: json!({ "disk_mib_s": bytes / MIB / disk.as_secs_f64(), "tls_mib_s": bytes / MIB / tls.as_secs_f64() }),
+        ratio: ratio(disk, ours),
+        checks: vec![Check::at_least("rate over that of a disk copy with its read-back", ratio(disk, ours), 0.85)],
+        details: json!({ "disk_mib_s": bytes / MIB / disk.as_secs_f64(), "copy_s": copied.as_secs_f64(), "read_back_s": read_back.as_secs_f64(), "tls_mib_s": bytes / MIB / tls.as_secs_f64() }),
     })
 }
 
