@@ -28,6 +28,7 @@ mod move_updates;
 mod move_troubles;
 mod last_copy;
 mod late_starts;
+mod month;
 mod notices;
 mod owners;
 mod old_copies;
