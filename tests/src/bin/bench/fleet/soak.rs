@@ -78,8 +78,10 @@ fn growth(samples: &[Sample], figure: fn(&Sample) -> f64) -> f64 {
 
 #[expect(clippy::cast_precision_loss, reason = "counts are far below 2^52")]
 pub(super) async fn run(settings: &Settings, engines: &Handle) -> Result<Report> {
-    let (mut faults, group) = Faults::start_group(settings.earlier.clone()).await?;
+    let (faults, group) = Faults::start_group(settings.earlier.clone()).await?;
     let (mut fleet, traffic) = settings.scale.settled(group, Churn::SignUpsAndDeletions, engines).await?;
+    // Declared after the fleet, so that the small disk is unmounted before the fleet's folder is removed.
+    let mut faults = faults;
     if settings.earlier.is_some() {
         Faults::upgrade(&mut fleet.group).await?;
         eprintln!("all replicas are upgraded");
