@@ -104,21 +104,25 @@ impl Life {
     fn roll_out(&mut self) {
         self.add_version();
         let (version, options) =
-            (format!("v{}", self.version), RolloutOptions { cohorts: vec!["100%".parse().unwrap()], ..Default::default() });
-        let start = select(&self.fleet.state, &name("shop"), &version, options, |_| None).unwrap();
+            (format!("v{}", self.version), RolloutOptions { cohorts: vec!["100%".parse().expect("a cohort")], ..Default::default() });
+        let start = select(&self.fleet.state, &name("shop"), &version, options, |_| None).expect("a selection");
         self.fleet.must(Ask::Rollout(RolloutAsk::Start(Box::new(start))));
         for _ in 0..TENANTS {
             self.pass(Millis::from_secs(10));
             let state = self.fleet.state.clone();
-            if state.rollout_of("shop").unwrap().state == RolloutState::Done {
+            if state.rollout_of("shop").expect("a roll-out").state == RolloutState::Done {
                 self.fleet.ask(Ask::DeleteClass { name: name("shop"), version: format!("v{}", self.version - 2) });
                 return;
             }
-            let changing = state.members_of(&name("shop")).filter(|(_, member)| matches!(member.status, MemberStatus::Changing { .. }));
-            for tenant in changing.filter_map(|(id, _)| state.tenant_by_id(id)) {
-                let binding = tenant.phase.binding().unwrap();
-                let cluster = state.cluster_by_id(binding.cluster).unwrap().spec.name.clone();
-                let tenants = vec![ReadyTenant { id: tenant.id, epoch: binding.epoch, version: version.clone() }];
+            // A sleeper that has never started its present version is woken first.
+            let is_called = |id| state.sleep_of(id).is_some_and(|sleep| sleep.order.is_some());
+            let starting =
+                state.members_of(&name("shop")).filter(|(id, it)| is_called(*id) || matches!(it.status, MemberStatus::Changing { .. }));
+            for tenant in starting.filter_map(|(id, _)| state.tenant_by_id(id)) {
+                self.fleet.report_sleep(tenant.spec.name.as_str(), Activity::Awake);
+                let binding = tenant.phase.binding().expect("placed");
+                let cluster = state.cluster_by_id(binding.cluster).expect("declared").spec.name.clone();
+                let tenants = vec![ReadyTenant { id: tenant.id, epoch: binding.epoch, version: tenant.spec.version.clone() }];
                 self.fleet.must(Ask::Rollout(RolloutAsk::Ready(Box::new(ReadyReport { uid: format!("uid-{cluster}"), cluster, tenants }))));
             }
         }
@@ -128,7 +132,7 @@ impl Life {
     /// Returns the bytes of each section of the state's snapshot at the end of the week.
     fn week(&mut self, week: u64) -> BTreeMap<u8, usize> {
         self.roll_out();
-        let plan = make(&self.fleet.state, &Order::new(Purpose::Drain { cluster: name("c0") }), week).unwrap();
+        let plan = make(&self.fleet.state, &Order::new(Purpose::Drain { cluster: name("c0") }), week).expect("a plan");
         self.fleet.must(Ask::Plan(PlanRequest::Store { plan: Box::new(plan), apply: false }));
         (0..STEPS_PER_WEEK).for_each(|step| self.step(week * STEPS_PER_WEEK + step));
         self.fleet.check();
