@@ -170,8 +170,8 @@ fn many_changes_in_few_entries_cause_a_snapshot() {
         let mut group = TestGroup::new(Config { snapshot_every_entries: u64::MAX, snapshot_every_changes, ..small_config() });
         let leader = group.until_leader();
         (1..=10).for_each(|n| _ = group.done(leader, write("a", n, n)));
-        group.deliver_all();
-        assert_eq!(!group.nodes[&leader].disk.snapshots.is_empty() || !group.files.is_empty(), is_taken);
+        while group.do_file() {}
+        assert_eq!(group.nodes[&leader].disk.snapshots.iter().any(|file| file.index > 5), is_taken);
     }
 }
 
