@@ -27,8 +27,9 @@ const SIGN_UPS: &str = "sign-up";
 const WAKES_PER_SIGN_UP: f64 = 10.0;
 /// The pause between two reads of one tenant.
 const GET_EVERY: Duration = Duration::from_millis(50);
-/// The pause between two runs of `roadstead status`, and between two loads of the page.
-const OVERVIEW_EVERY: Duration = Duration::from_secs(3);
+/// The pause between two runs of `roadstead status`, and between two loads of the page. With 100,000 tenants, an open page loads once a
+/// minute, so this stands for five of them.
+const OVERVIEW_EVERY: Duration = Duration::from_secs(12);
 
 /// The calls whose delays are recorded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,7 +4,7 @@ use super::State;
 use crate::model::backup::{
     Abandoned, BackupPolicy, Backups, DataUid, Hold, Keep, Kept, LeftRepository, LostPlace, Origin, Point, Restore, RestoreTarget, Store,
 };
-use crate::model::{Cluster, Epoch, EventKind, Name, Revision, TenantId, TenantSpec, Timestamp};
+use crate::model::{Cluster, Epoch, EventKind, Name, Revision, Tenant, TenantId, TenantSpec, Timestamp};
 
 impl State {
     /// The value of `tenant.uid` in a tenant's class, if the tenant has the data of another tenant.
@@ -39,14 +39,27 @@ impl State {
     /// The tenant's own policy, or else the one that it has kept through a restore, or else that of its class. A spare has no backups.
     #[must_use]
     pub fn backup_policy<'a>(&'a self, spec: &'a TenantSpec) -> Option<&'a BackupPolicy> {
+        self.policy_with(spec, || self.kept_policy(spec))
+    }
+
+    /// Like [`Self::backup_policy`], without a search for the tenant's name. For passes over all tenants.
+    pub(crate) fn policy_of<'a>(&'a self, tenant: &'a Tenant) -> Option<&'a BackupPolicy> {
+        self.policy_with(&tenant.spec, || self.policy_kept_by(tenant.id, &tenant.spec))
+    }
+
+    fn policy_with<'a>(&'a self, spec: &'a TenantSpec, kept: impl FnOnce() -> Option<&'a BackupPolicy>) -> Option<&'a BackupPolicy> {
         let of_class = || self.class(spec.class.as_str(), &spec.version)?.backup.as_ref();
-        spec.backup.as_deref().or_else(|| self.kept_policy(spec)).or_else(of_class).filter(|_| !spec.is_spare())
+        spec.backup.as_deref().or_else(kept).or_else(of_class).filter(|_| !spec.is_spare())
     }
 
     /// The policy that a tenant had before a restore gave it the class version of this spec.
     #[must_use]
     pub fn kept_policy(&self, spec: &TenantSpec) -> Option<&BackupPolicy> {
-        let ((class, version), policy) = self.kept_backups(self.tenants.id_of(spec.name.as_str())?)?.policy.as_ref()?;
+        self.policy_kept_by(self.tenants.id_of(spec.name.as_str())?, spec)
+    }
+
+    fn policy_kept_by(&self, id: TenantId, spec: &TenantSpec) -> Option<&BackupPolicy> {
+        let ((class, version), policy) = self.kept_backups(id)?.policy.as_ref()?;
         ((class, version) == (&spec.class, &spec.version) && self.backup_store(&policy.store).is_some()).then_some(policy)
     }
 

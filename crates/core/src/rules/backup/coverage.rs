@@ -43,7 +43,7 @@ impl Coverage {
         if tenant.phase.is_deleted() || !tenant.phase.binding().is_some_and(|binding| has_data(state, tenant, binding.cluster)) {
             return;
         }
-        match state.recovery_point(tenant.id).filter(|_| state.backup_policy(&tenant.spec).is_some()) {
+        match state.recovery_point(tenant.id).filter(|_| state.policy_of(tenant).is_some()) {
             None => self.without_backup.add(&tenant.spec.name),
             Some(point) if point.consistency == Consistency::Live => self.with_live_backup.add(&tenant.spec.name),
             Some(_) => {}

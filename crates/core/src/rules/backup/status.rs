@@ -102,7 +102,7 @@ pub(super) fn is_locked(state: &State, tenant: &Tenant) -> bool {
 #[must_use]
 pub fn age(state: &State, tenant: &Tenant, now: Timestamp) -> Option<Millis> {
     let record = state.backups_of(tenant.id).filter(|_| tenant.phase.binding().is_some() && !tenant.phase.is_deleted())?;
-    state.backup_policy(&tenant.spec)?;
+    state.policy_of(tenant)?;
     let [slept, woke] = [EventKind::FellAsleep, EventKind::Woke].map(|kind| last_of_sleep(state, tenant, &kind));
     let stopped = record.newest.as_ref().filter(|point| point.consistency == Consistency::Stopped && point.revision >= tenant.changed);
     let is_complete = match &record.newest {
@@ -137,7 +137,7 @@ pub fn trouble(state: &State, tenant: &Tenant, now: Timestamp) -> Option<Trouble
         };
         return Some(Trouble { kind, why: format!("it is being restored: {why}"), since: *began });
     }
-    let of_backups = state.backup_policy(&tenant.spec).and_then(|policy| {
+    let of_backups = state.policy_of(tenant).and_then(|policy| {
         let why = warning(state, tenant, record, policy.every, now)?;
         Some((why, record.newest.as_ref().map_or(record.since, |point| point.time.min(now))))
     });
