@@ -145,12 +145,20 @@ impl Process {
     /// # Errors
     /// If the process has ended.
     pub fn memory(&self, line: &str) -> Result<u64> {
-        let path = format!("/proc/{}/status", self.id());
-        let status = std::fs::read_to_string(&path).with_context(|| format!("failed to read {path}"))?;
-        let value = status.lines().find_map(|text| text.strip_prefix(line)?.strip_prefix(':'));
-        let kib = value.and_then(|value| value.trim().strip_suffix(" kB")).and_then(|value| value.parse::<u64>().ok());
-        Ok(kib.with_context(|| format!("{path} has no line {line}"))? * 1024)
+        memory(self.id(), line)
     }
+}
+
+/// Like [`Process::memory`], for any process.
+///
+/// # Errors
+/// If the process has ended.
+pub fn memory(id: u32, line: &str) -> Result<u64> {
+    let path = format!("/proc/{id}/status");
+    let status = std::fs::read_to_string(&path).with_context(|| format!("failed to read {path}"))?;
+    let value = status.lines().find_map(|text| text.strip_prefix(line)?.strip_prefix(':'));
+    let kib = value.and_then(|value| value.trim().strip_suffix(" kB")).and_then(|value| value.parse::<u64>().ok());
+    Ok(kib.with_context(|| format!("{path} has no line {line}"))? * 1024)
 }
 
 impl Drop for Process {

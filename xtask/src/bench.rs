@@ -13,7 +13,8 @@ const WITH_PEER: [&str; 3] = ["durable-place", "durable-stream", "read"];
 /// Benchmarks that compare with a solver.
 const WITH_SOLVER: [&str; 3] = ["plan", "plan-small", "drain"];
 /// Benchmarks that run control planes of Kubernetes.
-const WITH_KUBERNETES: [&str; 8] = ["bridge", "adopt", "inventory", "place-beside-kube", "sync-noop", "agent-restart", "drift", "bring-up"];
+const WITH_KUBERNETES: [&str; 9] =
+    ["bridge", "adopt", "inventory", "place-beside-kube", "sync-noop", "agent-restart", "agent-soak", "drift", "bring-up"];
 
 /// A benchmark of the mover. These benchmarks need only the mover's own crate.
 fn copy(name: &str, arguments: &[String]) -> Command {

@@ -32,6 +32,7 @@ const RUNS: [&str; 43] = [
     "soak",
     "sync-noop --rounds 40",
     "agent-restart --rounds 3",
+    "agent-soak",
     "bring-up --rounds 1 --sweep 30 --kubectl 10",
     "drift",
     "inventory --seconds 30",

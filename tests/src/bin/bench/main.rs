@@ -7,6 +7,7 @@
 mod chance;
 mod core_place;
 mod report;
+mod levels;
 mod durable;
 mod stream;
 mod portal;
@@ -37,7 +38,7 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Every benchmark and what it measures.
-const BENCHES: [(&str, &str); 36] = [
+const BENCHES: [(&str, &str); 37] = [
     ("core-place", "placements per second of the scheduler alone, 1,000 clusters, one core"),
     ("durable-place", "durable placements per second, one per request, against etcd"),
     ("durable-stream", "durable placements per second, streamed, against etcd"),
@@ -60,6 +61,7 @@ const BENCHES: [(&str, &str); 36] = [
     ("place-beside-kube", "placements per second over 1,000 clusters, against kube-scheduler with nodes as clusters and pods as tenants"),
     ("sync-noop", "a full sync of 1,000 unchanged tenants on a real API server, with and without remembered comparisons"),
     ("agent-restart", "time until a new agent reports 1,000 tenants as running, and its writes"),
+    ("agent-soak", "whether the memory of an agent with 1,000 tenants levels off while tenants come, change and go"),
     ("drift", "time until 200 of 1,000 tenants that were damaged at once are repaired or reported"),
     ("bring-up", "writes per second of 1,000 new tenants on a real API server, against a bare client"),
     ("freeze", "how long a tenant is stopped that moves while its database writes 2 MB/s"),
@@ -122,6 +124,7 @@ fn run(name: &str, arguments: &[String]) -> anyhow::Result<Option<report::Report
         "place-beside-kube" => runtime.block_on(place_beside_kube::run(arguments)).map(Some),
         "sync-noop" => runtime.block_on(agent::noop(arguments)).map(Some),
         "agent-restart" => runtime.block_on(agent::restart(arguments)).map(Some),
+        "agent-soak" => runtime.block_on(agent::soak(arguments)).map(Some),
         "drift" => runtime.block_on(agent::drift(arguments)).map(Some),
         "bring-up" => runtime.block_on(agent::bring_up(arguments)).map(Some),
         "freeze" => runtime.block_on(moving::freeze::run(arguments)).map(Some),

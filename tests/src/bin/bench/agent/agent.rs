@@ -1,7 +1,9 @@
-//! The measured agent, and a simulated placement service. The simulated service sends complete intents, records the UIDs of volumes, and
-//! answers at once.
+//! The measured agent, and a simulated placement service. The simulated service sends complete intents, records the UIDs of volumes, drops
+//! removed tenants, and answers at once.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::ops::Range;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -14,6 +16,7 @@ use roadstead_agent::inventory::{Inventory, Options};
 use roadstead_agent::kube::{Drift, Kind, KubeInterpreter, Settings};
 use roadstead_api::v1;
 use roadstead_api::v1::observed_tenant::Observed;
+use roadstead_api::v1::tenant_intent::Role;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
@@ -95,6 +98,18 @@ pub(super) struct Reports {
 }
 
 impl Reports {
+    /// Keeps only the reports of tenants that have an intent.
+    fn add(&mut self, reported: Vec<v1::SeenTenant>, intents: &BTreeMap<String, v1::TenantIntent>) {
+        let (now, kind) = (Instant::now(), |seen: &v1::SeenTenant| seen.trouble.as_ref().map(v1::Trouble::kind));
+        for seen in reported {
+            let before = self.tenants.remove(&seen.uid);
+            let since = before.filter(|(before, _)| kind(before) == kind(&seen)).map_or(now, |(_, since)| since);
+            if intents.contains_key(&seen.uid) {
+                self.tenants.insert(seen.uid.clone(), (seen, since));
+            }
+        }
+    }
+
     /// Number of tenants that are reported as running.
     fn running(&self) -> usize {
         self.tenants.values().filter(|(seen, _)| seen.observed() == Observed::Running).count()
@@ -108,10 +123,12 @@ pub(super) struct Agent {
     pub(super) interpreter: KubeInterpreter,
     pub(super) started: Instant,
     intents: Intents,
+    /// Tells the simulated service which intents are new or changed.
+    changes: mpsc::UnboundedSender<Vec<v1::TenantIntent>>,
     in_flight: InFlight,
     reports: watch::Receiver<Reports>,
     engine: JoinHandle<Engine<KubeInterpreter>>,
-    service: JoinHandle<()>,
+    service: JoinHandle<Option<Infallible>>,
     forward: JoinHandle<()>,
 }
 
@@ -138,20 +155,34 @@ impl Agent {
         let Parts { interpreter, mut engine, forward, .. } = Parts::start(client, counting, in_flight).await?;
         let ((events, inbox), (outbox, messages)) = (mpsc::channel(CHANNEL_CAPACITY), mpsc::channel(CHANNEL_CAPACITY));
         let (updates, reports) = watch::channel(Reports::default());
-        let service = tokio::spawn(serve(intents.clone(), tenants::class()?, events, messages, updates));
+        let (changes, changed) = mpsc::unbounded_channel();
+        let service = tokio::spawn(serve(intents.clone(), tenants::class()?, changed, events, messages, updates));
         let engine = tokio::spawn(async move {
             engine.run(inbox, outbox).await;
             engine
         });
-        Ok(Self { counts, interpreter, started, intents, in_flight, reports, engine, service, forward })
+        Ok(Self { counts, interpreter, started, intents, changes, in_flight, reports, engine, service, forward })
     }
 
-    /// Waits until every tenant is reported as running.
+    /// Edits the intents of these tenants, in one generation. A tenant that does not exist yet is added.
+    pub(super) fn change(&self, numbers: Range<u32>, shard: u32, edit: impl Fn(&mut v1::TenantIntent)) -> Result<()> {
+        let mut intents = self.intents.lock().unwrap_or_else(PoisonError::into_inner);
+        let edited = numbers.map(|number| {
+            let intent = intents.entry(tenants::uid(number)).or_insert_with(|| tenants::intent(number, shard));
+            edit(intent);
+            intent.clone()
+        });
+        self.changes.send(edited.collect()).context("the agent has ended")
+    }
+
+    /// Waits until every tenant that should run is reported as running, and all others have gone.
     pub(super) async fn until_all_run(&mut self, within: Duration) -> Result<()> {
-        let wanted = self.intents.lock().unwrap_or_else(PoisonError::into_inner).len();
+        let uid_if_runs = |intent: &v1::TenantIntent| (intent.role() == Role::Run).then(|| intent.uid.clone());
+        let uids = Vec::from_iter(self.intents.lock().unwrap_or_else(PoisonError::into_inner).values().filter_map(uid_if_runs));
+        let (wanted, is_done) = (uids.len(), |reports: &Reports| reports.running() == uids.len() && reports.tenants.keys().eq(&uids));
         let end = Instant::now() + within;
         loop {
-            let all = tokio::time::timeout(PRINT_EVERY, self.reports.wait_for(|reports| reports.running() == wanted)).await;
+            let all = tokio::time::timeout(PRINT_EVERY, self.reports.wait_for(is_done)).await;
             if let Ok(all) = all.map(|all| all.map(drop)) {
                 return all.context("the agent has ended");
             }
@@ -190,38 +221,45 @@ impl Agent {
 async fn serve(
     intents: Intents,
     class: v1::Class,
+    mut changes: mpsc::UnboundedReceiver<Vec<v1::TenantIntent>>,
     events: mpsc::Sender<ServiceEvent>,
     mut messages: mpsc::Receiver<v1::ObserveRequest>,
     updates: watch::Sender<Reports>,
-) {
-    let generation = Some(v1::Revision { incarnation: 0, index: GENERATION });
+) -> Option<Infallible> {
+    let mut generation = v1::Revision { incarnation: 0, index: GENERATION };
     let all = intents.lock().unwrap_or_else(PoisonError::into_inner).values().cloned().collect();
-    let whole = v1::WatchIntentResponse { classes: vec![class], tenants: all, generation, ..Default::default() };
-    if events.send(ServiceEvent::StreamStarted).await.is_err() || events.send(ServiceEvent::Intent(Box::new(whole))).await.is_err() {
-        return;
-    }
-    while let Some(message) = messages.recv().await {
-        let changed = learn(&intents, &message.tenants);
-        let now = Instant::now();
-        updates.send_modify(|reports| {
-            for seen in message.tenants {
-                let kind = |seen: &v1::SeenTenant| seen.trouble.as_ref().map(v1::Trouble::kind);
-                let before = reports.tenants.get(&seen.uid);
-                let since = before.filter(|(before, _)| kind(before) == kind(&seen)).map_or(now, |(_, since)| *since);
-                reports.tenants.insert(seen.uid.clone(), (seen, since));
-            }
-        });
-        let answer = v1::ObserveResponse { revision: generation, ..Default::default() };
-        if events.send(ServiceEvent::ReportAccepted(answer)).await.is_err() {
-            return;
+    let mut next = v1::WatchIntentResponse { classes: vec![class], tenants: all, ..Default::default() };
+    events.send(ServiceEvent::StreamStarted).await.ok()?;
+    loop {
+        if next != v1::WatchIntentResponse::default() {
+            let message = v1::WatchIntentResponse { generation: Some(generation), ..std::mem::take(&mut next) };
+            events.send(ServiceEvent::Intent(Box::new(message))).await.ok()?;
         }
-        if !changed.is_empty() {
-            let message = v1::WatchIntentResponse { tenants: changed, generation, ..Default::default() };
-            if events.send(ServiceEvent::Intent(Box::new(message))).await.is_err() {
-                return;
+        tokio::select! {
+            changed = changes.recv() => {
+                next.tenants = changed?;
+                generation.index += 1;
+            }
+            message = messages.recv() => {
+                let seen = message?.tenants;
+                (next.tenants, next.gone) = (learn(&intents, &seen), drop_removed(&intents, &seen));
+                generation.index += u64::from(!next.gone.is_empty());
+                updates.send_modify(|reports| reports.add(seen, &intents.lock().unwrap_or_else(PoisonError::into_inner)));
+                let answer = v1::ObserveResponse { revision: Some(generation), ..Default::default() };
+                events.send(ServiceEvent::ReportAccepted(answer)).await.ok()?;
             }
         }
     }
+}
+
+/// Drops the intents of the deleted tenants that the agent has removed. Returns their UIDs.
+fn drop_removed(intents: &Intents, seen: &[v1::SeenTenant]) -> Vec<String> {
+    let mut intents = intents.lock().unwrap_or_else(PoisonError::into_inner);
+    let is_deleted = |uid: &String| intents.get(uid).is_some_and(|intent| intent.role() == Role::Absent);
+    let absent = seen.iter().filter(|seen| seen.observed() == Observed::Absent);
+    let gone = Vec::from_iter(absent.map(|seen| seen.uid.clone()).filter(is_deleted));
+    intents.retain(|uid, _| !gone.contains(uid));
+    gone
 }
 
 /// Records the UIDs of new volumes in the intents. Returns the changed intents.

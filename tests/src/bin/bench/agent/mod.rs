@@ -1,4 +1,4 @@
-//! Benchmarks of the agent on a real API server: `sync-noop`, `agent-restart`, `drift`, `bring-up`.
+//! Benchmarks of the agent on a real API server: `sync-noop`, `agent-restart`, `agent-soak`, `drift`, `bring-up`.
 //!
 //! The agent's loop, interpreter and inventory run in this process, with the service account, the permissions, the admission policy and the
 //! priority level of `deploy/kubernetes/agent.yaml`. The placement service is simulated: it sends the same messages and answers reports,
@@ -13,6 +13,7 @@ mod counts;
 mod agent;
 mod noop;
 mod restart;
+mod soak;
 mod drift;
 mod bring_up;
 
@@ -32,6 +33,7 @@ pub(crate) use bring_up::run as bring_up;
 pub(crate) use drift::run as drift;
 pub(crate) use noop::run as noop;
 pub(crate) use restart::run as restart;
+pub(crate) use soak::run as soak;
 
 /// How long 1,000 tenants may take until all of them run. Most of this time is due to the request limits of the controllers.
 const UP_WITHIN: Duration = Duration::from_secs(900);

@@ -21,7 +21,7 @@ pub(super) const STORAGE: &str = "fast";
 /// Namespace and name of the secret that is copied.
 pub(crate) const TEMPLATE: (&str, &str) = ("roadstead-templates", "shared-smtp");
 const GIB: u64 = 1 << 30;
-/// The only generation of the intent.
+/// The first generation of the intent.
 pub(crate) const GENERATION: u64 = 7;
 
 const MANIFESTS: &str = r#"

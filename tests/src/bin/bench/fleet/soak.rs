@@ -15,13 +15,11 @@ use serde_json::json;
 use tokio::runtime::Handle;
 
 use super::start::{COHORTS, OBSERVATION, Scale};
+use crate::levels::{self, GROWTH, MIB, Used};
 use crate::report::{Check, Report};
 
 /// How long each fault lasts, and the pause after it.
 const FAULT_LASTS: Duration = Duration::from_secs(20);
-/// A figure levels off if its peak in the last third of the run is at most this multiple of its peak before.
-const GROWTH: f64 = 1.2;
-const MIB: f64 = 1024.0 * 1024.0;
 
 /// Settings. The thresholds for passing assume the default values.
 #[derive(Clone, Debug, Parser)]
@@ -40,8 +38,8 @@ pub(super) struct Settings {
 #[derive(Clone, Copy, Debug, Serialize)]
 struct Sample {
     second: u64,
-    memory_mib: f64,
-    descriptors: f64,
+    #[serde(flatten)]
+    used: Used,
     snapshot_mib: f64,
     log_mib: f64,
 }
@@ -50,11 +48,9 @@ impl Sample {
     #[expect(clippy::cast_precision_loss, reason = "bytes are far below 2^52")]
     async fn take(fleet: &mut PlayedFleet, began: Instant) -> Result<Self> {
         let (probes, log) = (fleet.group.replica(STEADY).probes, fleet.group.replica(STEADY).data.join("log"));
-        let process = fleet.group.process(STEADY)?;
         Ok(Self {
             second: began.elapsed().as_secs(),
-            memory_mib: process.memory("VmRSS")? as f64 / MIB,
-            descriptors: std::fs::read_dir(format!("/proc/{}/fd", process.id()))?.count() as f64,
+            used: Used::by(fleet.group.process(STEADY)?.id())?,
             snapshot_mib: http::metric(probes, "roadstead_snapshot_last_size_bytes").await? / MIB,
             log_mib: bytes_below(&log) as f64 / MIB,
         })
@@ -67,13 +63,6 @@ fn bytes_below(path: &Path) -> u64 {
         Ok(entries) => entries.flatten().map(|entry| bytes_below(&entry.path())).sum(),
         Err(_) => path.metadata().map_or(0, |file| file.len()),
     }
-}
-
-/// The peak of a figure in the last third of the samples, divided by its peak before.
-fn growth(samples: &[Sample], figure: fn(&Sample) -> f64) -> f64 {
-    let (before, last) = samples.split_at(samples.len() * 2 / 3);
-    let peak = |samples: &[Sample]| samples.iter().map(figure).fold(0.0, f64::max);
-    peak(last) / peak(before)
 }
 
 #[expect(clippy::cast_precision_loss, reason = "counts are far below 2^52")]
@@ -103,21 +92,18 @@ pub(super) async fn run(settings: &Settings, engines: &Handle) -> Result<Report>
     traffic.stop(&fleet).await?;
     fleet.verify().await?;
 
-    let level = |what: &str, figure| {
-        Check::at_most(&format!("{what}: peak in the last third, divided by that before"), growth(&samples, figure), GROWTH)
-    };
     let (counts, (placed, deleted)) = (fleet.witness.counts(), fleet.ledger.counts());
-    let value = growth(&samples, |sample| sample.memory_mib);
+    let value = levels::growth(&samples, |sample| sample.used.memory_mib);
     Ok(Report {
         bench: "soak",
         unit: "growth of a replica's memory",
         value,
         ratio: value / GROWTH,
         checks: vec![
-            level("memory", |sample| sample.memory_mib),
-            level("descriptors", |sample| sample.descriptors),
-            level("stored state", |sample| sample.snapshot_mib),
-            level("the log's folder", |sample| sample.log_mib),
+            levels::check("memory", &samples, |sample| sample.used.memory_mib),
+            levels::check("descriptors", &samples, |sample| sample.used.descriptors),
+            levels::check("stored state", &samples, |sample| sample.snapshot_mib),
+            levels::check("the log's folder", &samples, |sample| sample.log_mib),
             Check::at_least("faults", samples.len() as f64, Fault::ALL.len() as f64),
         ],
         details: json!({"placed": placed, "deleted": deleted, "wakes": counts.wakes, "moves": counts.moves, "samples": samples}),
