@@ -34,6 +34,14 @@ impl Folders {
         fs::create_dir(&path)?;
         Ok(path)
     }
+
+    /// Makes the next copy a first one. The old copy is not deleted, because ext4 creates files slowly after many deletions.
+    pub(crate) fn set_copy_aside(&self, name: &str) -> Result<()> {
+        fs::rename(&self.to, self.all.path().join(name))?;
+        fs::create_dir(&self.to)?;
+        [&self.from, &self.to].into_iter().try_for_each(|side| fs::remove_dir_all(side.with_extension("scratch")))?;
+        sync(&self.to)
+    }
 }
 
 /// Bytes that do not compress. The same seed gives the same bytes.

@@ -21,6 +21,8 @@ use mover::Pair;
 use report::{Check, Report};
 
 const MIB: f64 = 1_048_576.0;
+/// How often the mover and rsync copy the small files, in turn.
+const SMALL_ROUNDS: usize = 3;
 
 fn main() -> ExitCode {
     // `cargo bench` adds `--bench`.
@@ -70,20 +72,24 @@ fn run(arguments: &[String]) -> Result<bool> {
 
 fn small(folders: &Folders, scale: f64) -> Result<Report> {
     let bytes = data::small_files(&folders.from, scale)?;
-    let mut pair = Pair::new(folders)?;
-    let (ours, _) = pair.round()?;
+    let (mut all_ours, mut all_rsync) = (Vec::new(), Vec::new());
+    for round in 0..SMALL_ROUNDS {
+        all_ours.push(Pair::new(folders)?.round()?.0);
+        folders.set_copy_aside(&format!("ours-{round}"))?;
+        all_rsync.push(peers::rsync(&folders.from, &folders.fresh(&format!("rsync-{round}"))?, &[])?.time);
+    }
+    let (ours, rsync) = (median(all_ours), median(all_rsync));
     let tar = peers::tar(&folders.from, &folders.fresh("tar")?)?;
-    let rsync = peers::rsync(&folders.from, &folders.fresh("rsync")?, &[])?;
     Ok(Report {
         bench: "copy-small",
         unit: "s",
         value: ours.as_secs_f64(),
-        ratio: rsync.time.as_secs_f64() / ours.as_secs_f64(),
+        ratio: ratio(rsync, ours),
         checks: vec![
-            Check::at_least("times as fast as rsync", ratio(rsync.time, ours), 3.0),
+            Check::at_least("times as fast as rsync", ratio(rsync, ours), 3.0),
             Check::at_most("time over tar's", ratio(ours, tar), 1.0),
         ],
-        details: json!({ "bytes": bytes, "tar_s": tar.as_secs_f64(), "rsync_s": rsync.time.as_secs_f64() }),
+        details: json!({ "bytes": bytes, "tar_s": tar.as_secs_f64(), "rsync_s": rsync.as_secs_f64() }),
     })
 }
 
@@ -93,10 +99,6 @@ fn noop(folders: &Folders, scale: f64) -> Result<Report> {
     pair.round()?;
     // This round is not measured, because it rereads the files that were written just before the first round.
     pair.round()?;
-    let median = |mut times: Vec<Duration>| {
-        times.sort();
-        times[times.len() / 2]
-    };
     let mut ours = Vec::new();
     let mut walks = Vec::new();
     for _ in 0..5 {
@@ -162,14 +164,18 @@ fn sparse(folders: &Folders, scale: f64) -> Result<Report> {
 
 fn bulk(folders: &Folders, scale: f64) -> Result<Report> {
     let bytes = data::bulk(&folders.from, scale)? as f64;
-    let plain = folders.fresh("disk")?;
-    let (copied, read_back) = (data::read_and_write(&folders.from, &plain)?, data::read_back(&plain)?);
-    // Remove the plain copy, so that the mover has as much free memory and disk space as the plain copy had.
-    std::fs::remove_dir_all(plain)?;
-    data::sync(&folders.from)?;
-    let tls = peers::tls_alone(bytes as u64)?;
+    let plain_copy = || -> Result<(Duration, Duration)> {
+        let plain = folders.fresh("disk")?;
+        let times = (data::read_and_write(&folders.from, &plain)?, data::read_back(&plain)?);
+        // Every copy must have the same free memory and disk space.
+        std::fs::remove_dir_all(plain)?;
+        data::sync(&folders.from).map(|()| times)
+    };
+    // In a virtual machine, the first use of memory is slow. That would flatter the mover, so the faster of two plain copies counts.
+    let (copied, read_back) = std::cmp::min_by_key(plain_copy()?, plain_copy()?, |(copied, read_back)| *copied + *read_back);
     let mut pair = Pair::new(folders)?;
     let (ours, _) = pair.round()?;
+    let tls = peers::tls_alone(bytes as u64)?;
     let disk = copied + read_back;
     Ok(Report {
         bench: "copy-bulk",
@@ -179,6 +185,11 @@ fn bulk(folders: &Folders, scale: f64) -> Result<Report> {
         checks: vec![Check::at_least("rate over that of a disk copy with its read-back", ratio(disk, ours), 0.85)],
         details: json!({ "disk_mib_s": bytes / MIB / disk.as_secs_f64(), "copy_s": copied.as_secs_f64(), "read_back_s": read_back.as_secs_f64(), "tls_mib_s": bytes / MIB / tls.as_secs_f64() }),
     })
+}
+
+fn median(mut times: Vec<Duration>) -> Duration {
+    times.sort();
+    times[times.len() / 2]
 }
 
 fn ratio(a: Duration, b: Duration) -> f64 {
