@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use super::evidence::TIME_TO_PROVE;
 use super::select::spec_with;
-use super::sleepers::{held_sleepers, once_awake, stays_asleep};
+use super::sleepers::{Reached, held_sleepers, once_awake, stays_asleep};
 use super::unstarted::{Wakes, must_start};
 use super::versions::fingerprint;
 use super::{
@@ -85,19 +85,22 @@ pub(crate) fn next_steps(state: &State, rollout: &Rollout, progress: &Progress, 
     if is_running && progress.must_stop() {
         return vec![RolloutStep::Stop];
     }
-    let verdicts = state.members_of(&rollout.class).filter_map(|(id, member)| judge(state, rollout, (id, member), silences, now));
+    // Every write waits while these steps are chosen, so the members that wait for later cohorts are passed over only once.
+    let is_reached = |member: &Member| member.status != MemberStatus::Waiting || member.cohort <= rollout.cohort;
+    let reached = &Vec::from_iter(state.members_of(&rollout.class).filter(|(_, member)| is_reached(member)));
+    let verdicts = reached.iter().filter_map(|member| judge(state, rollout, *member, silences, now));
     let verdicts: Vec<RolloutStep> = verdicts.take(MAX_STEPS).collect();
     if !verdicts.is_empty() || !is_running || progress.is_in_doubt() && !rollout.is_undo {
         return verdicts;
     }
-    let held = held_sleepers(state, rollout);
-    let (steps, moving) = change_members(state, rollout, &held, now);
+    let held = held_sleepers(state, rollout, reached);
+    let (steps, moving) = change_members(state, rollout, reached, &held, now);
     // Leave moving members behind only if another member has shown that the version works.
     let left_behind = held.len() as u32 + if progress.all.ready > 0 { moving } else { 0 };
     if !steps.is_empty() || progress.begun.waiting > left_behind || !progress.is_settled(now) {
         return steps;
     }
-    let starting = troubled_starts(state, rollout);
+    let starting = troubled_starts(state, rollout, reached);
     if starting.len() > progress.max_failing.saturating_sub(progress.failing) as usize {
         return starting.into_iter().take(MAX_STEPS).map(RolloutStep::Await).collect();
     }
@@ -107,7 +110,7 @@ pub(crate) fn next_steps(state: &State, rollout: &Rollout, progress: &Progress, 
             Evidence::Sufficient if now < progress.canaries_soaked_at => Vec::new(),
             Evidence::Sufficient => vec![RolloutStep::BeginCohort(rollout.cohort + 1)],
             Evidence::Awaited(id) if is_unverified(id) => vec![RolloutStep::Await(id)],
-            Evidence::Awaited(_) => wake_one(state, rollout, held, now),
+            Evidence::Awaited(_) => wake_one(state, rollout, reached, held, now),
             Evidence::Missing => vec![RolloutStep::Stop],
         };
     }
@@ -115,24 +118,24 @@ pub(crate) fn next_steps(state: &State, rollout: &Rollout, progress: &Progress, 
         0 => vec![RolloutStep::Finish],
         waiting if waiting > held.len() => Vec::new(),
         _ if progress.all.ready > 0 => vec![RolloutStep::ReleaseSleepers],
-        _ => wake_one(state, rollout, held, now),
+        _ => wake_one(state, rollout, reached, held, now),
     }
 }
 
 /// Tries the version on one of the `held` sleepers, because no other tenant shows that it works.
-fn wake_one(state: &State, rollout: &Rollout, mut held: Vec<TenantId>, now: Timestamp) -> Vec<RolloutStep> {
+fn wake_one(state: &State, rollout: &Rollout, reached: &Reached<'_>, mut held: Vec<TenantId>, now: Timestamp) -> Vec<RolloutStep> {
     let is_last = usize::from(rollout.cohort) + 1 == rollout.options.cohorts.len();
     let counts = |id| is_last || state.member_of(&rollout.class, id).is_some_and(|member| member.cohort == rollout.cohort);
     let can_start = |id| state.tenant_by_id(id).is_some_and(|tenant| delay(state, &tenant).is_none());
     let Some(chosen) = held.iter().position(|id| counts(*id) && can_start(*id)) else { return Vec::new() };
     held.remove(chosen);
-    change_members(state, rollout, &held, now).0
+    change_members(state, rollout, reached, &held, now).0
 }
 
 /// The unverified members that were woken or placed since, and are not ready. In a large class, some tenant is always starting, so the
 /// roll-out waits for them only if their failure would stop it.
-fn troubled_starts(state: &State, rollout: &Rollout) -> Vec<TenantId> {
-    let unverified = state.members_of(&rollout.class).filter(|(_, member)| member.status == MemberStatus::Unverified);
+fn troubled_starts(state: &State, rollout: &Rollout, reached: &Reached<'_>) -> Vec<TenantId> {
+    let unverified = reached.iter().copied().filter(|(_, member)| member.status == MemberStatus::Unverified);
     let troubled =
         unverified.map(|(id, _)| id).filter(|id| state.level() >= FeatureLevel::FAILED_VERSIONS && is_troubled(state.trouble_of(*id)));
     let starts = |tenant: Tenant| !tenant.phase.is_deleted() && reports_readiness(state, &tenant) && rollout.has_changed(state, &tenant);
@@ -211,10 +214,9 @@ fn leave_out(state: &State, rollout: &Rollout, id: TenantId, member: &Member) ->
 }
 
 /// The steps for waiting members of the cohorts that have begun, and the number of such members that move. `held` is sorted, and left out.
-fn change_members(state: &State, rollout: &Rollout, held: &[TenantId], now: Timestamp) -> (Vec<RolloutStep>, u32) {
-    let members = || state.members_of(&rollout.class);
-    let mut waiting: Vec<_> =
-        members().filter(|(_, member)| member.status == MemberStatus::Waiting && member.cohort <= rollout.cohort).collect();
+fn change_members(state: &State, rollout: &Rollout, reached: &Reached<'_>, held: &[TenantId], now: Timestamp) -> (Vec<RolloutStep>, u32) {
+    let members = || reached.iter().copied();
+    let mut waiting: Vec<_> = members().filter(|(_, member)| member.status == MemberStatus::Waiting).collect();
     waiting.retain(|(id, _)| held.binary_search(id).is_err());
     let changing =
         || members().filter(|(_, member)| matches!(member.status, MemberStatus::Changing { .. })).filter_map(|(_, member)| member.place);

@@ -8,7 +8,7 @@
 //! A sleeping tenant cannot show that the version keeps working. So a ready member gets an order to wake that carries the id of the roll-out,
 //! and that no report ends. Its agent keeps it awake until the cohort is over.
 
-use crate::model::rollout::{MemberStatus, Rollout, RolloutState, RolloutStep};
+use crate::model::rollout::{Member, MemberStatus, Rollout, RolloutState, RolloutStep};
 use crate::model::sleep::Order;
 use crate::model::{FeatureLevel, Millis, Tenant, TenantId};
 use crate::sabotage::{self, Fault};
@@ -17,6 +17,9 @@ use crate::state::State;
 /// The first of several cohorts wakes sleepers until it has tried this many tenants. More could use up the room that a pool reserves for
 /// awake sleepers.
 const CANARIES: usize = 20;
+
+/// The members of a roll-out without those that wait for a later cohort, sorted by uid.
+pub(super) type Reached<'a> = [(TenantId, &'a Member)];
 
 /// Whether sleepers get their version now. An undo proves nothing, so it holds no sleeper back.
 pub(super) fn has_released_sleepers(state: &State, rollout: &Rollout) -> bool {
@@ -63,9 +66,9 @@ pub(super) fn once_awake(state: &State, rollout: &Rollout, tenant: &Tenant, chan
 }
 
 /// The members of the cohorts that have begun which are not changed now, sorted by uid.
-pub(super) fn held_sleepers(state: &State, rollout: &Rollout) -> Vec<TenantId> {
+pub(super) fn held_sleepers(state: &State, rollout: &Rollout, reached: &Reached<'_>) -> Vec<TenantId> {
     let (mut held, mut tried) = (Vec::new(), 0);
-    for (id, member) in state.members_of(&rollout.class).filter(|(_, member)| member.cohort <= rollout.cohort) {
+    for (id, member) in reached.iter().copied().filter(|(_, member)| member.cohort <= rollout.cohort) {
         match member.status {
             MemberStatus::Waiting if awaits_release(state, rollout, id) => held.push(id),
             MemberStatus::Waiting | MemberStatus::Changing { .. } | MemberStatus::Ready { .. } | MemberStatus::Failed { .. } => tried += 1,
