@@ -16,7 +16,7 @@ const PAGE: &str = "docs/reference/benchmarks.md";
 const END: &str = "<!---->";
 
 /// The commands. A run is named after its benchmark, unless it begins with `NAME=`.
-const RUNS: [&str; 43] = [
+const RUNS: [&str; 44] = [
     "durable-place --rounds 3 --seconds 8",
     "durable-stream --rounds 1 --seconds 8",
     "read --rounds 1 --seconds 8",
