@@ -173,7 +173,9 @@ impl Intents {
         let (backup, deletion_mark) = (wire_backup_intent(state, wanted.id, self.cluster), wire_deletion_mark(state, wanted.id));
         let wire =
             v1::TenantIntent { backup, deletion_mark, left_repository: wire_left_repository(state, wanted.id), ..wire_intent(wanted) };
-        let hash = hash_of(&wire.encode_to_vec());
+        // A hibernated tenant keeps its intent when it is deleted. It is sent again, so that the agent repeats the report that confirms the stop.
+        let is_deleted = state.tenant_by_id(wanted.id).is_some_and(|tenant| tenant.phase.is_deleted());
+        let hash = hash_of((wire.encode_to_vec(), is_deleted));
         if self.sent.insert(wanted.id, hash) == Some(hash) {
             return;
         }
@@ -247,9 +249,9 @@ impl Parts {
     }
 }
 
-fn hash_of(bytes: &[u8]) -> u64 {
+fn hash_of(value: impl Hash) -> u64 {
     let mut hasher = DefaultHasher::new();
-    bytes.hash(&mut hasher);
+    value.hash(&mut hasher);
     hasher.finish()
 }
 

@@ -122,6 +122,20 @@ async fn agent_receives_the_full_intent_and_then_changes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_hibernated_tenant_is_sent_again_when_it_is_deleted() {
+    let mut world = World::with_clusters(1, 1).await;
+    world.place("anvils", "acme").await;
+    let spec = Some(v1::TenantSpec { desired: v1::Desired::Hibernated.into(), ..spec("acme") });
+    world.placement.update_tenant(v1::UpdateTenantRequest { name: "anvils".into(), spec, ..Default::default() }).await.unwrap();
+    let mut stream = intents(&mut agent(&world, "c0").await, "c0").await;
+    assert_eq!(roles(&complete_intent(&mut stream).await), [("anvils", Role::Stopped)]);
+
+    world.placement.release_tenant(v1::ReleaseTenantRequest { name: "anvils".into(), ..Default::default() }).await.unwrap();
+    let sent = tokio::time::timeout(TIMEOUT, complete_intent(&mut stream)).await.expect("the tenant is sent again");
+    assert_eq!(roles(&sent), [("anvils", Role::Stopped)]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn observations_appear_in_the_status_of_tenant_and_cluster() {
     let mut world = World::with_clusters(1, 1).await;
     let placed = world.place("anvils", "acme").await;
