@@ -454,6 +454,8 @@ impl Driver {
             ReplicaExit::Stopped => info!("replica stopped"),
             ReplicaExit::Failed(why) => error!(why, "replica stopped because it cannot continue"),
         }
+        // The disk may hang, and the others must elect a leader meanwhile.
+        drop(self.pulse);
         self.disk.stop();
         self.router.stop();
         self.reads.stop();

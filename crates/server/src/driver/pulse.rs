@@ -10,7 +10,8 @@ use std::time::Duration;
 use crate::config::{HEARTBEAT_TICKS, TICK_MS};
 
 const INTERVAL: Duration = Duration::from_millis(TICK_MS * HEARTBEAT_TICKS as u64);
-/// A driver that is silent for longer may hang, and its replica must no longer lead.
+/// A driver that is silent for longer may hang, and its replica must no longer lead. Each heartbeat of the driver itself earns one repeat
+/// back, so a driver whose rounds are all slow is replaced too.
 const MAX_REPEATS: u32 = 100;
 
 /// Dropping this value ends the repeats.
@@ -34,8 +35,10 @@ impl Pulse {
 async fn follow(has_beaten: Weak<AtomicBool>, repeat: impl Fn()) {
     let mut missed = 0_u32;
     while let Some(has_beaten) = has_beaten.upgrade().map(|flag| flag.swap(false, Ordering::Relaxed)) {
-        missed = if has_beaten { 0 } else { missed.saturating_add(1) };
-        if (1..=MAX_REPEATS).contains(&missed) {
+        if has_beaten {
+            missed = missed.saturating_sub(1);
+        } else if missed < MAX_REPEATS {
+            missed += 1;
             repeat();
         }
         tokio::time::sleep(INTERVAL).await;
@@ -48,19 +51,33 @@ mod tests {
 
     use super::*;
 
-    #[tokio::test(start_paused = true)]
-    async fn heartbeats_are_repeated_only_while_the_driver_is_busy_and_not_for_ever() {
+    fn counted() -> (Pulse, impl Fn() -> u32) {
         let repeats = Arc::new(AtomicU32::new(0));
         let counted = Arc::clone(&repeats);
-        let pulse = Pulse::start(move || _ = counted.fetch_add(1, Ordering::Relaxed));
+        (Pulse::start(move || _ = counted.fetch_add(1, Ordering::Relaxed)), move || repeats.load(Ordering::Relaxed))
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn heartbeats_are_repeated_only_while_the_driver_is_busy_and_not_for_ever() {
+        let (pulse, repeats) = counted();
         for stalls in 0..2 {
-            for _ in 0..20 {
+            for _ in 0..4 * MAX_REPEATS {
                 pulse.beat();
-                tokio::time::sleep(Duration::from_millis(TICK_MS)).await;
+                tokio::time::sleep(INTERVAL / 2).await;
             }
-            assert_eq!(repeats.load(Ordering::Relaxed), stalls * MAX_REPEATS);
+            assert_eq!(repeats(), stalls * MAX_REPEATS);
             tokio::time::sleep(INTERVAL * MAX_REPEATS * 2).await;
         }
-        assert_eq!(repeats.load(Ordering::Relaxed), 2 * MAX_REPEATS);
+        assert_eq!(repeats(), 2 * MAX_REPEATS);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_driver_whose_rounds_are_all_slow_runs_out_of_repeats() {
+        let ((pulse, repeats), rounds) = (counted(), 10);
+        for _ in 0..rounds {
+            pulse.beat();
+            tokio::time::sleep(INTERVAL * MAX_REPEATS / 2).await;
+        }
+        assert!((MAX_REPEATS..MAX_REPEATS + rounds).contains(&repeats()), "{}", repeats());
     }
 }
