@@ -6,7 +6,7 @@
 
 use std::collections::HashMap;
 use std::pin::pin;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -24,9 +24,10 @@ const HEAVY_AT_A_TIME: usize = 2;
 const TURN_LASTS: Duration = Duration::from_millis(100);
 /// A caller counts as active for this time after its last call has begun.
 const ACTIVE_FOR: Duration = Duration::from_secs(2);
-/// A caller with more calls than this floods the replica. Roadstead's own commands send no more at a time. The flood lasts until none of
-/// the caller's calls waits for a turn.
+/// A caller with more calls than this floods the replica. Roadstead's own commands send no more at a time.
 const FLOOD_CALLS: usize = 256;
+/// A flood ends when the caller has had no more calls than that for this time, or has none left.
+const FLOOD_LINGERS: Duration = Duration::from_secs(5);
 /// In a flood, each turn begins with this pause. It leaves the caller up to 40 calls a second.
 const FLOOD_PAUSE: Duration = Duration::from_millis(200);
 /// In a flood, a turn for heavy work lasts at least this long.
@@ -61,18 +62,22 @@ struct Queue {
     calls: AtomicUsize,
     turns: Semaphore,
     heavy_turns: Arc<Semaphore>,
-    /// It changes under the same lock.
-    is_flooded: AtomicBool,
+    /// When the number of calls last fell to [`FLOOD_CALLS`].
+    ebbed_at: Mutex<Option<Instant>>,
 }
 
 impl Queue {
     fn new() -> Self {
         let (turns, heavy_turns) = (Semaphore::new(CALLS_AT_A_TIME), Arc::new(Semaphore::new(HEAVY_AT_A_TIME)));
-        Self { calls: AtomicUsize::new(0), turns, heavy_turns, is_flooded: AtomicBool::new(false) }
+        Self { calls: AtomicUsize::new(0), turns, heavy_turns, ebbed_at: Mutex::default() }
     }
 
     fn is_flooded(&self) -> bool {
-        self.is_flooded.load(Ordering::Relaxed)
+        self.calls.load(Ordering::Relaxed) > FLOOD_CALLS || self.ebbed_at().is_some_and(|at| at.elapsed() < FLOOD_LINGERS)
+    }
+
+    fn ebbed_at(&self) -> MutexGuard<'_, Option<Instant>> {
+        self.ebbed_at.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -122,10 +127,10 @@ impl Turns {
             let message = format!("{caller} has {calls} calls in progress at this server, which is the limit; send fewer at a time");
             return Err(ApiError::overloaded(message, RETRY_SOON));
         }
-        queue.calls.store(calls + 1, Ordering::Relaxed);
-        if calls >= FLOOD_CALLS && !queue.is_flooded.swap(true, Ordering::Relaxed) {
+        if calls == FLOOD_CALLS && !queue.is_flooded() {
             warn!(%caller, limit = FLOOD_CALLS, "a caller has too many calls in progress, and is slowed until it has fewer");
         }
+        queue.calls.store(calls + 1, Ordering::Relaxed);
         Ok(Some(Queued { turns: self, caller, queue: Arc::clone(queue) }))
     }
 
@@ -138,7 +143,9 @@ impl Drop for Queued<'_> {
     fn drop(&mut self) {
         let mut callers = self.turns.lock();
         let left = self.queue.calls.fetch_sub(1, Ordering::Relaxed) - 1;
-        self.queue.is_flooded.fetch_and(left > CALLS_AT_A_TIME, Ordering::Relaxed);
+        if left == FLOOD_CALLS {
+            *self.queue.ebbed_at() = Some(Instant::now());
+        }
         if left == 0 {
             callers.queues.remove(self.caller);
         }
@@ -230,14 +237,14 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_flood_pauses_until_none_of_its_calls_waits() {
+    async fn a_flood_pauses_until_it_has_had_few_calls_for_a_while() {
         let (turns, flood) = (Turns::new(usize::MAX), caller("flood"));
-        let (all_turns, call) = ((FLOOD_CALLS / CALLS_AT_A_TIME) as u32, || tokio::time::sleep(Duration::from_millis(1)));
-        for (calls, pauses) in [(FLOOD_CALLS + 1, all_turns - 2..all_turns + 1), (FLOOD_CALLS, 0..1)] {
+        let call = || tokio::time::sleep(Duration::from_millis(1));
+        for (calls, paused) in [(FLOOD_CALLS + 1, FLOOD_LINGERS), (FLOOD_CALLS, Duration::ZERO)] {
             call_of_other(&turns).await;
             let start = Instant::now();
             futures::future::try_join_all((0..calls).map(|_| turns.run(&flood, async { call().await }))).await.unwrap();
-            assert!((pauses.start * FLOOD_PAUSE..pauses.end * FLOOD_PAUSE).contains(&start.elapsed()), "{:?}", start.elapsed());
+            assert!((paused..paused + 2 * FLOOD_PAUSE).contains(&start.elapsed()), "{:?}", start.elapsed());
         }
     }
 
