@@ -228,6 +228,11 @@ impl ReceivedIntent {
         Some(self.complete(generation))
     }
 
+    /// The tenants in the messages of an intent that is not complete yet.
+    pub(super) fn in_earlier_parts(&self) -> impl Iterator<Item = TenantId> {
+        self.partial.tenants.keys().copied()
+    }
+
     /// Acts on a kept copy until a stream has sent a complete intent.
     pub(super) fn receive_kept(&mut self, message: &v1::WatchIntentResponse) -> BTreeSet<TenantId> {
         let of_stream = (std::mem::take(&mut self.partial), self.is_first);

@@ -304,17 +304,18 @@ impl<I: Interpreter> Engine<I> {
     fn receive_intent(&mut self, message: &v1::WatchIntentResponse) {
         let awaits_reports = |intent: &ReceivedIntent| intent.cluster().tenants.iter().any(|tenant| tenant.restore.awaits_reports);
         let (before, was_restoring) = (self.intent.generation(), awaits_reports(&self.intent));
-        let named = || message.tenants.iter().filter_map(|tenant| roadstead_wire::values::tenant_id(&tenant.uid));
-        named().for_each(|id| self.observations.end_rest(id));
+        let in_message = message.tenants.iter().filter_map(|tenant| roadstead_wire::values::tenant_id(&tenant.uid));
+        let named = Vec::from_iter(self.intent.in_earlier_parts().chain(in_message));
         let Some(changed) = self.intent.receive(message) else { return };
+        named.iter().for_each(|id| self.observations.end_rest(*id));
         // Reports are repeated if their meaning for the placement service may have changed: after a change that does not affect the
         // cluster, and after the wait of a restore, during which the service drops the troubles of newer epochs. Each backup is such a
         // change, so only the tenants of the message are reported again if it has any.
         let is_new = self.intent.generation() != before;
-        if is_new && changed.is_empty() && message.tenants.is_empty() || was_restoring && !awaits_reports(&self.intent) {
+        if is_new && changed.is_empty() && named.is_empty() || was_restoring && !awaits_reports(&self.intent) {
             self.reporter.repeat();
         } else if is_new {
-            self.reporter.repeat_tenants(named().filter(|id| !changed.contains(id)));
+            self.reporter.repeat_tenants(named.into_iter().filter(|id| !changed.contains(id)));
         }
         self.superseded.follow(&self.intent);
         self.deletion_marks.follow(&self.interpreter, &self.intent);

@@ -164,7 +164,9 @@ async fn a_change_without_effect_repeats_the_reports_of_its_tenants_or_else_of_a
     let [one, other] = [TENANT, TenantId(TENANT.0 + 1)].map(|id| v1::TenantIntent { uid: id.to_string(), epoch: Some(at(2)), ..tenant() });
     service.events.send(ServiceEvent::StreamStarted).await.unwrap();
     for (generation, tenants, count) in [(7, vec![one.clone(), other], 2), (8, vec![one], 1), (9, Vec::new(), 2)] {
-        service.send(v1::WatchIntentResponse { tenants, ..Default::default() }, generation).await;
+        let first_part = v1::WatchIntentResponse { tenants, ..Default::default() };
+        service.events.send(ServiceEvent::Intent(Box::new(first_part))).await.unwrap();
+        service.send(v1::WatchIntentResponse::default(), generation).await;
         let (until, mut reported) = (Instant::now() + REPEAT_EVERY / 4, BTreeSet::new());
         while let Ok(report) = tokio::time::timeout_at(until, service.reports.recv()).await {
             reported.extend(report.unwrap().tenants.into_iter().map(|seen| seen.uid));
