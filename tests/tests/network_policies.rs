@@ -13,13 +13,13 @@ use kube::{Api, Client};
 use roadstead_agent::probe::{LISTENER, Probe};
 use roadstead_core::model::Enforced;
 use roadstead_tests::group::binary;
-use roadstead_tests::process::until;
 use roadstead_tests::testbed::WholeCluster;
 use serde_json::json;
 
 const SYSTEM: &str = "roadstead-system";
 const AGENT: &str = "roadstead-agent";
 const IMAGE: &str = "testbed.local/roadstead:1";
+const MISSING_IMAGE: &str = "testbed.local/unknown:1";
 const CLASS: &str = "\
 apiVersion: roadstead.dev/v1
 kind: Class
@@ -50,17 +50,11 @@ async fn joined() -> Result<(WholeCluster, Client)> {
     std::fs::write(&class, CLASS)?;
     roadstead(&["pki", "init", "--dir", &path(&pki)])?;
     let kubeconfig = path(cluster.plane().kubeconfig());
-    let server = ["--server", "r1.example.com:7420", "--image", IMAGE];
+    // An agent would run the same check, with the same pods. Without an image, it cannot start before its Deployment is deleted.
+    let server = ["--server", "r1.example.com:7420", "--image", MISSING_IMAGE];
     let files = ["-f", &path(&class), "--pki", &path(&pki), "--apply", "--kubeconfig", &kubeconfig];
     roadstead(&[["join", "eu-1"].as_slice(), &server, &files].concat())?;
-    // An agent that has already started runs the same check, and would delete the pods of this test. Its Deployment outlasts its pods.
-    let deployments = Api::<Deployment>::namespaced(cluster.plane().client().await?, SYSTEM);
-    deployments.delete(AGENT, &DeleteParams::foreground()).await?;
-    until("the agent's pods are gone", || async {
-        ensure!(deployments.get_opt(AGENT).await?.is_none(), "the Deployment still exists");
-        Ok(())
-    })
-    .await?;
+    Api::<Deployment>::namespaced(cluster.plane().client().await?, SYSTEM).delete(AGENT, &DeleteParams::default()).await?;
     let account = cluster.plane().client_for_account(SYSTEM, AGENT).await?;
     Ok((cluster, account))
 }
@@ -77,7 +71,7 @@ async fn the_agent_detects_whether_network_policies_are_enforced() -> Result<()>
     let left = Api::<Pod>::namespaced(admin.clone(), SYSTEM).list(&ListParams::default().labels("roadstead.dev/probe")).await?;
     assert_eq!(left.items.len(), 0, "the check has left pods behind");
 
-    let found = Probe::new(account.clone(), SYSTEM, "testbed.local/unknown:1").run_once().await;
+    let found = Probe::new(account.clone(), SYSTEM, MISSING_IMAGE).run_once().await;
     assert_eq!((found.ingress, found.egress), (Enforced::Unknown, Enforced::Unknown));
     assert!(found.why.contains("ErrImagePull") || found.why.contains("ImagePullBackOff"), "{}", found.why);
 
