@@ -31,8 +31,8 @@
 //! - `manifest` and `blocks` store the state of a side's volumes after the last round. `scan` compares the volumes with this state, with
 //!   `links`, `extras` and `spool`. `jobs` distributes files to threads, and `outcome` collects their results.
 //! - `frames`, `pack` (compression), `pace` (rate limit) and `link` connect the sides. `decode` is for fuzzers.
-//! - `sender`, `base`, `lane` and `audit` are the source's part of a round. `receiver`, `probe`, `touched`, `flags`, `writer`, `read_back` and
-//!   `verify` are the target's part.
+//! - `sender`, `base`, `lane` and `audit` are the source's part of a round. `receiver`, `probe`, `touched`, `flags`, `writer`, `read_back`,
+//!   `read_many` and `verify` are the target's part.
 //!   `inventory` copies the target's manifest to the source if the source's manifest is missing or outdated. `work` runs a round in a thread.
 
 mod copy_key;
@@ -73,6 +73,7 @@ mod touched;
 mod flags;
 mod writer;
 mod read_back;
+mod read_many;
 mod verify;
 mod work;
 mod source;

@@ -10,7 +10,7 @@ use crate::content::{BLOCK_BYTES, SEGMENT_BYTES, read_full};
 /// Maximum number of bytes per read. The kernel does not read ahead of direct reads, so these reads must be large.
 pub(crate) const READ_BACK_BYTES: usize = 1 << 20;
 /// Direct reads need a buffer, offset and length that are multiples of the disk's sector size.
-const SECTOR_BYTES: usize = 4096;
+pub(crate) const SECTOR_BYTES: usize = 4096;
 
 /// The buffer of one thread.
 #[derive(Default)]
@@ -20,13 +20,8 @@ impl ReadBack {
     /// Reads a part of a segment of a synced file. `offset` is a multiple of [`BLOCK_BYTES`]. Fails if the file is too short.
     pub(crate) fn read(&mut self, file: &OwnedFd, offset: u64, length: usize) -> Result<&[u8], Errno> {
         debug_assert!(offset.is_multiple_of(BLOCK_BYTES));
-        let rounded = length.next_multiple_of(SECTOR_BYTES);
-        if self.0.len() < rounded + SECTOR_BYTES {
-            self.0 = vec![0; rounded + SECTOR_BYTES];
-        }
-        let start = self.0.as_ptr().align_offset(SECTOR_BYTES);
-        let buffer = &mut self.0[start..start + rounded];
-        let read = match rustix::fs::fcntl_setfl(file, OFlags::DIRECT).and_then(|()| rustix::io::pread(file, &mut *buffer, offset)) {
+        let buffer = aligned(&mut self.0, length.next_multiple_of(SECTOR_BYTES));
+        let read = match bypass_cache(file).and_then(|()| rustix::io::pread(file, &mut *buffer, offset)) {
             Ok(read) if read >= length => read,
             // Not every file system supports direct reads.
             Ok(_) | Err(Errno::INVAL | Errno::INTR) => {
@@ -39,4 +34,18 @@ impl ReadBack {
         };
         buffer[..read].get(..length).ok_or(Errno::NODATA)
     }
+}
+
+/// A part of `buffer` that direct reads can fill. The buffer grows as needed.
+pub(crate) fn aligned(buffer: &mut Vec<u8>, length: usize) -> &mut [u8] {
+    if buffer.len() < length + SECTOR_BYTES {
+        *buffer = vec![0; length + SECTOR_BYTES];
+    }
+    let start = buffer.as_ptr().align_offset(SECTOR_BYTES);
+    &mut buffer[start..start + length]
+}
+
+/// Makes the reads of a file direct. Where that is allowed, they leave the access time alone, which saves a write for each file.
+pub(crate) fn bypass_cache(file: &OwnedFd) -> Result<(), Errno> {
+    rustix::fs::fcntl_setfl(file, OFlags::DIRECT | OFlags::NOATIME).or_else(|_| rustix::fs::fcntl_setfl(file, OFlags::DIRECT))
 }

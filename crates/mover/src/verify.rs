@@ -12,6 +12,7 @@ use std::sync::Arc;
 use rustix::io::Errno;
 
 use crate::blocks::BlockStore;
+use crate::clock::FileTimes;
 use crate::content::{BLOCK_BYTES, BlockHash, extents, segment_hash, whole_blocks};
 use crate::entry::Kind;
 use crate::folder::Volume;
@@ -22,17 +23,21 @@ use crate::lane::hash_small;
 use crate::manifest::{Manifest, VolumeState};
 use crate::outcome::{Contents, Outcome};
 use crate::read_back::{READ_BACK_BYTES, ReadBack};
+use crate::read_many::{MAX_FILES, ReadMany};
 use crate::report::Meter;
 use crate::scan::{self, Moved, Put, Trust, for_each_file, for_each_put};
 use crate::touched::Touched;
 use crate::{Error, Root};
 
 /// An unchanged stamp proves that a file has not changed, because only this process writes to the target's volumes, and the volumes are
-/// synced before the scan.
+/// synced before a file is read back.
 const SETTLED_NS: i64 = i64::MAX;
 
 /// Number of reading threads for each stream. These threads mostly wait for the disk, which is faster with many requests at a time.
 const READERS_PER_STREAM: u64 = 4;
+
+/// With fewer changed files, a [`ReadMany`] costs more time than it saves.
+pub(crate) const MANY_FILES: usize = 4_000;
 
 pub(crate) struct Survey<'r> {
     pub(crate) volumes: &'r [Volume],
@@ -47,15 +52,16 @@ impl Survey<'_> {
     /// Scans the volumes, reads changed files back, and returns the new root. Ends early if `alive` fails.
     pub(crate) fn run(self, alive: &dyn Fn() -> Result<(), Error>) -> Result<Root, Error> {
         let Self { volumes, manifest, touched, meter, streams } = self;
-        Volume::sync_all(volumes)?;
-        let (mut states, mut is_unchanged) = (Vec::new(), true);
-        for (index, volume) in (0u16..).zip(volumes) {
-            let broken = |error| volume.scratch_failed(error);
+        let scan = |(number, volume): (usize, &Volume)| {
             alive()?;
-            let number = usize::from(index);
-            let records = manifest.records(number).map_err(broken)?;
+            let records = manifest.records(number).map_err(|error| volume.scratch_failed(error))?;
             let trust = Trust { settled_ns: manifest.volume(number).settled_ns, is_final: true, is_source: false };
-            let mut scan = scan::scan(volume, records, trust, &manifest.spool_path(number), &mut |_| {})?;
+            scan::scan(volume, records, trust, &manifest.spool_path(number), &mut |_| {})
+        };
+        let scans: Vec<_> = with_sync(volumes, || volumes.iter().enumerate().map(scan).collect())?;
+        let (mut states, mut is_unchanged) = (Vec::new(), true);
+        for ((index, volume), mut scan) in (0u16..).zip(volumes).zip(scans) {
+            let (number, broken) = (usize::from(index), |error| volume.scratch_failed(error));
             if scan.is_unchanged {
                 states.push(None);
                 continue;
@@ -66,9 +72,16 @@ impl Survey<'_> {
             }
             let contents = Contents::new(scan.changed_files);
             let store = &manifest.blocks[number];
-            let reader = || Reader { opener: Opener::new(volumes), store, contents: &contents, meter, disk: ReadBack::default() };
-            let useful = jobs::batches(scan.changed_files as u64, scan.changed_bytes);
-            let mut readers: Vec<_> = (0..useful.min(u64::from(streams) * READERS_PER_STREAM).max(1)).map(|_| reader()).collect();
+            let reader = |many| Reader {
+                opener: Opener::new(volumes),
+                store,
+                contents: &contents,
+                meter,
+                disk: ReadBack::default(),
+                many,
+                waiting: Vec::new(),
+            };
+            let mut readers = Vec::from_iter(queues(volume, &scan, streams).into_iter().map(reader));
             jobs::run(&mut readers, |submit| {
                 for_each_file(&mut scan, volume, |file, put, moved| {
                     alive()?;
@@ -99,6 +112,28 @@ impl Survey<'_> {
         touched.clear();
         manifest.root().ok_or_else(|| volumes[0].scratch_failed(std::io::ErrorKind::NotFound.into()))
     }
+}
+
+/// Syncs the volumes and scans them. A file server may change a file's stamp when it stores the file, so there the scan waits for the sync.
+fn with_sync<T>(volumes: &[Volume], scan: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
+    if volumes.iter().any(|volume| volume.file_times != FileTimes::Local) {
+        return Volume::sync_all(volumes).and_then(|()| scan());
+    }
+    std::thread::scope(|scope| {
+        let (sync, scanned) = (scope.spawn(|| Volume::sync_all(volumes)), scan());
+        sync.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)).and(scanned)
+    })
+}
+
+/// One item for each reading thread: its queue for small files, if it has one. Few threads with queues keep the disk as busy as many without.
+fn queues(volume: &Volume, scan: &scan::Scan, streams: u8) -> Vec<Option<ReadMany>> {
+    let wanted = if volume.file_times == FileTimes::Local && scan.changed_files >= MANY_FILES { streams } else { 0 };
+    let queues = Vec::from_iter((0..wanted).filter_map(|_| ReadMany::new()).map(Some));
+    if !queues.is_empty() {
+        return queues;
+    }
+    let useful = jobs::batches(scan.changed_files as u64, scan.changed_bytes);
+    (0..useful.min(u64::from(streams) * READERS_PER_STREAM).max(1)).map(|_| None).collect()
 }
 
 /// Syncs the folders that have changed. `syncfs` does not reach a FUSE program, so each file and folder must be synced by itself.
@@ -140,11 +175,23 @@ struct Reader<'r> {
     contents: &'r Contents,
     meter: &'r Meter,
     disk: ReadBack,
+    many: Option<ReadMany>,
+    /// The small files that are read next.
+    waiting: Vec<(Job, OwnedFd)>,
 }
 
 impl Reader<'_> {
-    fn read_small(&mut self, file: &OwnedFd, size: u64) -> Result<[u8; 32], Errno> {
-        self.disk.read(file, 0, size as usize).map(hash_small)
+    fn read_waiting(&mut self) -> Result<(), Error> {
+        let files = self.waiting.iter().map(|(job, file)| (file, job.put.stamp.size as usize));
+        let mut read = self.many.as_mut().map(|many| many.read(files)).unwrap_or_default().into_iter();
+        for (job, file) in self.waiting.drain(..) {
+            let size = job.put.stamp.size;
+            let data = read.next().flatten().map_or_else(|| self.disk.read(&file, 0, size as usize), Ok);
+            let data = data.map_err(|errno| self.opener.volume(job.volume).failed("verify", &job.put.entry.path, errno))?;
+            self.contents.set(job.index, Outcome::small(hash_small(data)));
+            self.meter.add(1, size);
+        }
+        Ok(())
     }
 
     fn read_segment(&mut self, file: &OwnedFd, known: Option<Known>, segment: u64, large: &Large) -> std::io::Result<Option<[u8; 32]>> {
@@ -190,26 +237,26 @@ impl Worker for Reader<'_> {
         let path = &job.put.entry.path;
         let volume = self.opener.volume(job.volume);
         let (file, _) = self.opener.file(job.volume, path)?.ok_or_else(|| volume.failed("verify", path, Errno::NOENT))?;
-        let failed = |error: std::io::Error| volume.failed("verify", path, error);
         if volume.is_fuse {
             sync(&file).map_err(|errno| volume.failed("write to disk", path, errno))?;
         }
-        let size = job.put.stamp.size;
-        match &job.segment {
-            None => {
-                let hash = self.read_small(&file, size).map_err(|errno| failed(errno.into()))?;
-                self.contents.set(job.index, Outcome::small(hash));
-                self.meter.add(1, size);
-            }
-            Some((segment, large)) => {
-                let hash = self.read_segment(&file, job.known, *segment, large).map_err(failed)?;
-                if let Some(outcome) = large.finish_segment(*segment, hash) {
-                    self.contents.set(job.index, outcome);
-                    self.meter.add(1, 0);
-                }
-                self.meter.add(0, large.range_of(*segment).end - large.range_of(*segment).start);
-            }
+        let Some((segment, large)) = &job.segment else {
+            self.waiting.push((job, file));
+            return if self.many.is_some() && self.waiting.len() < MAX_FILES { Ok(()) } else { self.read_waiting() };
+        };
+        let hash = self.read_segment(&file, job.known, *segment, large).map_err(|error| volume.failed("verify", path, error))?;
+        if let Some(outcome) = large.finish_segment(*segment, hash) {
+            self.contents.set(job.index, outcome);
+            self.meter.add(1, 0);
         }
+        self.meter.add(0, large.range_of(*segment).end - large.range_of(*segment).start);
+        Ok(())
+    }
+
+    fn finish(&mut self) -> Result<(), Error> {
+        self.read_waiting()?;
+        // In this way, the threads drop their queues at the same time.
+        self.many = None;
         Ok(())
     }
 }

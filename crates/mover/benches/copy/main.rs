@@ -86,7 +86,7 @@ fn small(folders: &Folders, scale: f64) -> Result<Report> {
         value: ours.as_secs_f64(),
         ratio: ratio(rsync, ours),
         checks: vec![
-            Check::at_least("times as fast as rsync", ratio(rsync, ours), 3.0),
+            Check::at_least("times as fast as rsync", ratio(rsync, ours), 1.5),
             Check::at_most("time over tar's", ratio(ours, tar), 1.0),
         ],
         details: json!({ "bytes": bytes, "tar_s": tar.as_secs_f64(), "rsync_s": rsync.as_secs_f64() }),

@@ -6,6 +6,7 @@ use std::process::Command;
 
 use super::faults::{break_round, write_noise};
 use super::*;
+use crate::verify::MANY_FILES;
 
 /// An ext4 image at the target's volume. Dropping this value unmounts the image.
 struct Device {
@@ -84,13 +85,16 @@ async fn power_loss_at_the_target_during_a_round_loses_no_verified_block() {
     assert!(report.bytes_changed <= all - verified, "{report:?}");
 }
 
-#[tokio::test]
-async fn a_bit_that_flips_on_the_disk_is_found_although_the_cache_is_right() {
+/// Damages the first file on the disk during a round. Returns the bytes that the next round sends.
+async fn flip_a_bit(test: &str, first: &str, small_files: usize) -> Option<u64> {
     let (mut pair, gate) = Pair::with_gate(5_000_000).await;
-    let Some(device) = Device::new(&pair, "a_bit_that_flips_on_the_disk_is_found_although_the_cache_is_right") else { return };
+    let device = Device::new(&pair, test)?;
     std::sync::Arc::make_mut(&mut pair.source.settings).limits.streams = 1;
     write_noise(&pair, 10, 1);
-    let (content, copy) = (fs::read(pair.from("file-0")).unwrap(), pair.to("file-0"));
+    for number in 0..small_files {
+        fs::write(pair.from(&format!("a-{number}")), format!("{number:4096}")).unwrap();
+    }
+    let (content, copy) = (fs::read(pair.from(first)).unwrap(), pair.to(first));
     let flip = async {
         while !fs::read(&copy).is_ok_and(|copy| copy == content) {
             tokio::time::sleep(std::time::Duration::from_millis(10)).await;
@@ -101,6 +105,18 @@ async fn a_bit_that_flips_on_the_disk_is_found_although_the_cache_is_right() {
         gate.open();
     };
     let (error, ()) = tokio::join!(pair.refused(1), flip);
-    assert!(matches!(&error, Error::Differs(why) if why.contains(r#""file-0" has other content"#)), "{error}");
-    assert_eq!(pair.check(2, true).await.bytes_changed, 16 << 10);
+    assert!(matches!(&error, Error::Differs(why) if why.contains(&format!("{first:?} has other content"))), "{error}");
+    Some(pair.check(2, true).await.bytes_changed)
+}
+
+#[tokio::test]
+async fn a_bit_that_flips_on_the_disk_is_found_although_the_cache_is_right() {
+    let Some(sent) = flip_a_bit("a_bit_that_flips_on_the_disk_is_found_although_the_cache_is_right", "file-0", 0).await else { return };
+    assert_eq!(sent, 16 << 10);
+}
+
+#[tokio::test]
+async fn a_bit_that_flips_in_one_of_many_small_files_is_found() {
+    let Some(sent) = flip_a_bit("a_bit_that_flips_in_one_of_many_small_files_is_found", "a-0", MANY_FILES).await else { return };
+    assert_eq!(sent, 4096);
 }
