@@ -79,6 +79,15 @@ struct Partial {
     classes: BTreeSet<ClassKey>,
 }
 
+/// The effect of a complete intent.
+#[derive(Debug, Default)]
+pub(super) struct Received {
+    /// The tenants in its messages.
+    pub(super) named: Vec<TenantId>,
+    /// The tenants whose desired state has changed.
+    pub(super) changed: BTreeSet<TenantId>,
+}
+
 impl ReceivedIntent {
     pub(super) fn new(site: Site) -> Self {
         Self { site, ..Self::default() }
@@ -199,8 +208,8 @@ impl ReceivedIntent {
         (self.partial, self.is_first) = (Partial { classes, ..Partial::default() }, true);
     }
 
-    /// Adds a message. If the message completes an intent, returns the tenants whose desired state has changed.
-    pub(super) fn receive(&mut self, message: &v1::WatchIntentResponse) -> Option<BTreeSet<TenantId>> {
+    /// Adds a message. Returns `None` unless the message completes an intent.
+    pub(super) fn receive(&mut self, message: &v1::WatchIntentResponse) -> Option<Received> {
         for class in &message.classes {
             self.receive_class(class);
         }
@@ -225,18 +234,13 @@ impl ReceivedIntent {
             self.stores = stores.clone();
             self.follow_stores();
         }
-        Some(self.complete(generation))
-    }
-
-    /// The tenants in the messages of an intent that is not complete yet.
-    pub(super) fn in_earlier_parts(&self) -> impl Iterator<Item = TenantId> {
-        self.partial.tenants.keys().copied()
+        Some(Received { named: self.partial.tenants.keys().copied().collect(), changed: self.complete(generation) })
     }
 
     /// Acts on a kept copy until a stream has sent a complete intent.
     pub(super) fn receive_kept(&mut self, message: &v1::WatchIntentResponse) -> BTreeSet<TenantId> {
         let of_stream = (std::mem::take(&mut self.partial), self.is_first);
-        let changed = self.receive(message).unwrap_or_default();
+        let changed = self.receive(message).unwrap_or_default().changed;
         ((self.partial, self.is_first), self.is_kept) = (of_stream, true);
         changed
     }
@@ -437,6 +441,10 @@ mod tests {
         v1::WatchIntentResponse { tenants, generation: Some(v1::Revision { incarnation: 0, index }), ..Default::default() }
     }
 
+    fn changed(intent: &mut ReceivedIntent, message: &v1::WatchIntentResponse) -> Option<BTreeSet<TenantId>> {
+        intent.receive(message).map(|received| received.changed)
+    }
+
     fn ids<const N: usize>(ids: [u64; N]) -> Option<BTreeSet<TenantId>> {
         Some(ids.map(TenantId).into())
     }
@@ -446,9 +454,10 @@ mod tests {
         let mut intent = ReceivedIntent::default();
         intent.restart();
         let part = v1::WatchIntentResponse { tenants: vec![tenant(1, "1")], ..Default::default() };
-        assert_eq!(intent.receive(&part), None);
+        assert!(intent.receive(&part).is_none());
         assert!(intent.tenants().is_empty());
-        assert_eq!(intent.receive(&complete(vec![tenant(2, "1")], 7)), ids([1, 2]));
+        let Received { named, changed } = intent.receive(&complete(vec![tenant(2, "1")], 7)).unwrap();
+        assert_eq!((Some(named.into_iter().collect()), Some(changed)), (ids([1, 2]), ids([1, 2])));
         assert_eq!((intent.generation().index, intent.cluster().tenants.len()), (7, 2));
     }
 
@@ -456,30 +465,30 @@ mod tests {
     fn only_the_first_intent_of_a_stream_drops_the_tenants_that_it_does_not_name() {
         let mut intent = ReceivedIntent::default();
         intent.restart();
-        assert_eq!(intent.receive(&complete(vec![tenant(1, "1"), tenant(2, "1")], 7)), ids([1, 2]));
-        assert_eq!(intent.receive(&complete(vec![tenant(2, "2")], 8)), ids([2]));
+        assert_eq!(changed(&mut intent, &complete(vec![tenant(1, "1"), tenant(2, "1")], 7)), ids([1, 2]));
+        assert_eq!(changed(&mut intent, &complete(vec![tenant(2, "2")], 8)), ids([2]));
         intent.restart();
-        assert_eq!(intent.receive(&complete(vec![tenant(2, "2")], 8)), ids([1]), "tenant 2 has not changed");
+        assert_eq!(changed(&mut intent, &complete(vec![tenant(2, "2")], 8)), ids([1]), "tenant 2 has not changed");
         assert_eq!(intent.tenants().keys().copied().collect::<Vec<_>>(), [TenantId(2)]);
     }
 
     #[test]
     fn a_class_that_is_received_again_changes_only_tenants_whose_objects_differ() {
         let mut intent = ReceivedIntent::default();
-        assert_eq!(intent.receive(&complete(vec![tenant(1, "1"), tenant(2, "2")], 7)), ids([1, 2]));
+        assert_eq!(changed(&mut intent, &complete(vec![tenant(1, "1"), tenant(2, "2")], 7)), ids([1, 2]));
         let class = v1::Class { name: "shop".to_owned(), version: "1".to_owned(), template_json: "{}".to_owned(), ..Default::default() };
         let with_class = v1::WatchIntentResponse { classes: vec![class], ..complete(Vec::new(), 7) };
-        assert_eq!(intent.receive(&with_class), ids([1]));
-        assert_eq!(intent.receive(&with_class), ids([]), "the class has not changed");
+        assert_eq!(changed(&mut intent, &with_class), ids([1]));
+        assert_eq!(changed(&mut intent, &with_class), ids([]), "the class has not changed");
     }
 
     #[test]
     fn a_class_from_a_broken_stream_reaches_the_tenants_that_the_next_stream_repeats() {
         let mut intent = ReceivedIntent::default();
-        assert_eq!(intent.receive(&complete(vec![tenant(1, "1")], 7)), ids([1]));
+        assert_eq!(changed(&mut intent, &complete(vec![tenant(1, "1")], 7)), ids([1]));
         let class = v1::Class { name: "shop".to_owned(), version: "1".to_owned(), template_json: "{}".to_owned(), ..Default::default() };
-        assert_eq!(intent.receive(&v1::WatchIntentResponse { classes: vec![class.clone()], ..Default::default() }), None);
+        assert_eq!(changed(&mut intent, &v1::WatchIntentResponse { classes: vec![class.clone()], ..Default::default() }), None);
         intent.restart();
-        assert_eq!(intent.receive(&v1::WatchIntentResponse { classes: vec![class], ..complete(vec![tenant(1, "1")], 7) }), ids([1]));
+        assert_eq!(changed(&mut intent, &v1::WatchIntentResponse { classes: vec![class], ..complete(vec![tenant(1, "1")], 7) }), ids([1]));
     }
 }

@@ -66,7 +66,7 @@ use clock::{Clock, WakeUp};
 use deletion_marks::DeletionMarks;
 use fence::Fence;
 use instance_questions::InstanceQuestions;
-use intent::ReceivedIntent;
+use intent::{Received, ReceivedIntent};
 use kept_intent::KeptIntent;
 use movers::Movers;
 use observations::Observations;
@@ -304,9 +304,7 @@ impl<I: Interpreter> Engine<I> {
     fn receive_intent(&mut self, message: &v1::WatchIntentResponse) {
         let awaits_reports = |intent: &ReceivedIntent| intent.cluster().tenants.iter().any(|tenant| tenant.restore.awaits_reports);
         let (before, was_restoring) = (self.intent.generation(), awaits_reports(&self.intent));
-        let in_message = message.tenants.iter().filter_map(|tenant| roadstead_wire::values::tenant_id(&tenant.uid));
-        let named = Vec::from_iter(self.intent.in_earlier_parts().chain(in_message));
-        let Some(changed) = self.intent.receive(message) else { return };
+        let Some(Received { named, changed }) = self.intent.receive(message) else { return };
         named.iter().for_each(|id| self.observations.end_rest(*id));
         // Reports are repeated if their meaning for the placement service may have changed: after a change that does not affect the
         // cluster, and after the wait of a restore, during which the service drops the troubles of newer epochs. Each backup is such a
