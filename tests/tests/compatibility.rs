@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
+use futures::{StreamExt, TryStreamExt};
 use roadstead_api::v1;
 use roadstead_api::v1::placement_service_client::PlacementServiceClient;
 use roadstead_core::model::Timestamp;
@@ -18,12 +19,15 @@ use roadstead_tests::group::{Group, Options, binary};
 use roadstead_tests::process::{Process, free_address, until};
 use serde_json::Value;
 use tempfile::TempDir;
+use tokio::runtime::Handle;
 
 const KINDS: [&str; 5] = ["tenants", "clusters", "pools", "classes", "policy"];
 /// Kinds that the earliest archives do not have.
 const LATER_KINDS: [&str; 1] = ["windows"];
 /// Fields that are not compared: they change with time or after a restore, or contain messages for people.
 const CHANGING: [&str; 5] = ["fenced", "heldUntil", "lastContact", "lastContactAge", "reason"];
+/// The test of a folder mostly waits until its tenants count as started.
+const DEV_FOLDERS_AT_ONCE: usize = 4;
 
 /// The extracted archive of each format version.
 fn archives() -> Result<Vec<TempDir>> {
@@ -237,27 +241,30 @@ impl Drop for Dev {
 
 #[tokio::test]
 async fn dev_folders_continue_with_all_tenants_and_volumes() -> Result<()> {
-    for archive in archives()? {
-        let expected = archive.path().join("expected/dev");
-        let tenants = read_json(&expected.join("tenants.json"))?["items"].as_array().cloned().context("there are no tenants")?;
-        let dev = Dev::start(archive.path().join("dev"))?;
-        let before: Vec<String> = tenants.iter().map(|tenant| dev.read(tenant, "log")).collect::<Result<_>>()?;
-        until("all documents are there", || async { check_documents(|arguments| dev.run(arguments), &expected) }).await?;
+    let begin = async |archive| tokio::task::spawn_blocking(move || Handle::current().block_on(continue_dev_folder(&archive))).await?;
+    futures::stream::iter(archives()?).map(begin).buffer_unordered(DEV_FOLDERS_AT_ONCE).try_collect().await
+}
 
-        dev.restore()?;
-        dev.run(&["undelete", "deleted", "--wait"])?;
-        dev.run(&["wake", "hibernated", "--wait"])?;
-        dev.run(&["place", "new", "--owner", "acme", "--class", "shop-small@1.0.0", "--wait"])?;
-        for (tenant, before) in tenants.iter().zip(&before) {
-            let name = tenant["metadata"]["name"].as_str().unwrap_or_default();
-            ensure!(dev.read(tenant, "note")? == format!("written by {name}\n"), "the volume of {name} has other content");
-            until("every tenant writes to its old volume", || async {
-                let log = dev.read(tenant, "log")?;
-                ensure!(log.starts_with(before) && log.len() > before.len(), "{name} has not continued its log");
-                Ok(())
-            })
-            .await?;
-        }
+async fn continue_dev_folder(archive: &TempDir) -> Result<()> {
+    let expected = archive.path().join("expected/dev");
+    let tenants = read_json(&expected.join("tenants.json"))?["items"].as_array().cloned().context("there are no tenants")?;
+    let dev = Dev::start(archive.path().join("dev"))?;
+    let before: Vec<String> = tenants.iter().map(|tenant| dev.read(tenant, "log")).collect::<Result<_>>()?;
+    until("all documents are there", || async { check_documents(|arguments| dev.run(arguments), &expected) }).await?;
+
+    dev.restore()?;
+    dev.run(&["undelete", "deleted", "--wait"])?;
+    dev.run(&["wake", "hibernated", "--wait"])?;
+    dev.run(&["place", "new", "--owner", "acme", "--class", "shop-small@1.0.0", "--wait"])?;
+    for (tenant, before) in tenants.iter().zip(&before) {
+        let name = tenant["metadata"]["name"].as_str().unwrap_or_default();
+        ensure!(dev.read(tenant, "note")? == format!("written by {name}\n"), "the volume of {name} has other content");
+        until("every tenant writes to its old volume", || async {
+            let log = dev.read(tenant, "log")?;
+            ensure!(log.starts_with(before) && log.len() > before.len(), "{name} has not continued its log");
+            Ok(())
+        })
+        .await?;
     }
     Ok(())
 }
