@@ -15,7 +15,7 @@ use roadstead_controllers::install::record::Record;
 use serde_json::{Value, json};
 
 use crate::agent::Agent;
-use crate::fleet::{CLASS, Fleet};
+use crate::fleet::{CLASS, Fleet, cluster_name};
 use crate::group::Group;
 use crate::process::{Process, until};
 use crate::tenants::{self, Placing};
@@ -155,13 +155,25 @@ impl Bridged {
 
     /// Lets the agent of a cluster report the addresses at which traffic enters the cluster.
     pub async fn report_entry(&self, number: u32, addresses: &str) -> Result<()> {
-        let (_, facts) = self.fleet.declarations().clusters.swap_remove(number as usize);
+        let entry = Some(v1::ClusterEntry { addresses: addresses.split(',').map(str::to_owned).collect() });
+        self.observe(&cluster_name(number), v1::ObserveRequest { entry, ..Default::default() }).await
+    }
+
+    /// Lets the agent of a tenant's cluster report the tenant's trouble, or its end.
+    pub async fn report_trouble(&self, name: &str, trouble: Option<v1::Trouble>) -> Result<()> {
+        let tenant = self.tenant(name).await?;
+        let binding = tenant.status.and_then(|status| status.binding).context("the tenant has no cluster")?;
+        let tenants = vec![v1::SeenTenant { uid: tenant.uid, epoch: binding.epoch, trouble, ..Default::default() }];
+        self.observe(&binding.cluster, v1::ObserveRequest { tenants, ..Default::default() }).await
+    }
+
+    async fn observe(&self, cluster: &str, report: v1::ObserveRequest) -> Result<()> {
+        let (_, facts) = self.fleet.declarations().clusters.into_iter().find(|(_, it)| it.cluster == cluster).context("no such cluster")?;
         if self.agent_certificate(&facts.cluster).is_none() {
             self.group.pki(&["issue", "agent", &facts.cluster])?;
         }
         let agent = v1::agent_service_client::AgentServiceClient::new(self.group.channel(1, &format!("agent-{}", facts.cluster))?);
-        let entry = Some(v1::ClusterEntry { addresses: addresses.split(',').map(str::to_owned).collect() });
-        let report = v1::ObserveRequest { uid: facts.uid, entry, ..Default::default() };
+        let report = v1::ObserveRequest { uid: facts.uid, ..report };
         Ok(client::repeated(|| async { agent.clone().observe(report.clone()).await }).await.map(drop)?)
     }
 
