@@ -152,12 +152,12 @@ async fn a_version_that_the_backup_lacks_is_kept(world: &mut Bridged) -> Result<
     world.report_trouble("third", None).await?;
 
     // Neither another reason nor a new bridge ends the guard.
+    world.bridge = None;
     world.group.kill(1)?;
     ask_for(world, "shop@2.0.0", 8)?;
-    world.until_reason(TEAM, "third", "ServiceUnavailable").await?;
-    world.bridge = None;
-    world.group.start_replica(1)?;
     world.start_bridge().await?;
+    world.until_reason(TEAM, "third", "ServiceUnavailable").await?;
+    world.group.start_replica(1)?;
     world.until_reason(TEAM, "third", "VersionKept").await?;
     ensure!(has("3.0.0", 7)(&world.tenant("third").await?), "the bridge has changed the tenant");
     ask_for(world, "shop", 8)?;
