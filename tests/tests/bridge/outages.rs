@@ -22,12 +22,13 @@ async fn no_outage_restore_or_deleted_namespace_deletes_a_tenant() -> Result<()>
     the_service_is_down(&mut world).await?;
     the_api_server_forgets_an_object(&mut world).await?;
     the_service_forgets_a_tenant(&world).await?;
-    a_version_that_the_backup_lacks_is_kept(&mut world).await?;
     a_namespace_with_many_objects_is_deleted(&world).await?;
 
     world.kubectl("delete customresourcedefinition tenants.roadstead.dev --timeout=300s")?;
     until("the bridge has defined its kind again", || async { world.apply(&[object(TEAM, "second", "acme")]) }).await?;
     world.until_reason(TEAM, "second", "Running").await?;
+    // This comes last, because verdicts wait for an agent once it has reported.
+    a_version_that_the_backup_lacks_is_kept(&mut world).await?;
     check_none_is_deleted(&world, MANY + 7).await
 }
 
@@ -126,44 +127,6 @@ async fn the_service_forgets_a_tenant(world: &Bridged) -> Result<()> {
     check_none_is_deleted(world, 7).await
 }
 
-/// The tenant has got version 3 after the restored backup, and its object asks for version 2.
-async fn a_version_that_the_backup_lacks_is_kept(world: &mut Bridged) -> Result<()> {
-    let class = world.roadstead("get class shop@1.0.0 -o yaml")?;
-    for version in ["2.0.0", "3.0.0"] {
-        world.roadstead(&format!("apply -f {}", world.write("class.yaml", &class.replace("1.0.0", version))?))?;
-    }
-    let why = "it got shop@3.0.0 after the restored backup, which has shop@1.0.0: it stays as it is until you give it shop@3.0.0 again";
-    let trouble = v1::Trouble { kind: v1::trouble::Kind::Blocked.into(), why: why.to_owned(), ..Default::default() };
-    world.report_trouble("third", Some(trouble)).await?;
-    let ask_for = |world: &Bridged, class: &str, priority: i32| {
-        let spec = json!({"spec": {"class": class, "priority": priority}});
-        world.kubectl(&format!("-n team patch tenant third --type=merge --patch={spec}"))
-    };
-    let has = |version: &'static str, priority: i32| {
-        move |tenant: &v1::Tenant| tenant.spec.as_ref().is_some_and(|spec| (spec.version.as_str(), spec.priority) == (version, priority))
-    };
-    // The bridge undoes this change, so it has then seen the trouble too.
-    update(world, "third", |spec| spec.priority = 1).await?;
-    until_tenant(world, "third", has("1.0.0", 7)).await?;
-    ask_for(world, "shop@2.0.0", 7)?;
-    world.until_reason(TEAM, "third", "VersionKept").await?;
-    ensure!(has("1.0.0", 7)(&world.tenant("third").await?), "the bridge has changed the class");
-    update(world, "third", |spec| "3.0.0".clone_into(&mut spec.version)).await?;
-    world.report_trouble("third", None).await?;
-
-    // Neither another reason nor a new bridge ends the guard.
-    world.bridge = None;
-    world.group.kill(1)?;
-    ask_for(world, "shop@2.0.0", 8)?;
-    world.start_bridge().await?;
-    world.until_reason(TEAM, "third", "ServiceUnavailable").await?;
-    world.group.start_replica(1)?;
-    world.until_reason(TEAM, "third", "VersionKept").await?;
-    ensure!(has("3.0.0", 7)(&world.tenant("third").await?), "the bridge has changed the tenant");
-    ask_for(world, "shop", 8)?;
-    until_tenant(world, "third", has("3.0.0", 8)).await.map(drop)
-}
-
 /// Every tenth object confirms its deletion.
 async fn a_namespace_with_many_objects_is_deleted(world: &Bridged) -> Result<()> {
     let numbered = |number: usize| object(SHOPS, &format!("shop-{number}"), "acme");
@@ -177,4 +140,42 @@ async fn a_namespace_with_many_objects_is_deleted(world: &Bridged) -> Result<()>
     world.kubectl("delete namespace shops --wait=false")?;
     until_none_left("all objects are gone", || left(|_| false)).await?;
     check_none_is_deleted(world, MANY + 7).await
+}
+
+/// The tenant has got version 3 after the restored backup, and its object asks for version 2.
+async fn a_version_that_the_backup_lacks_is_kept(world: &mut Bridged) -> Result<()> {
+    let class = world.roadstead("get class shop@1.0.0 -o yaml")?;
+    for version in ["2.0.0", "3.0.0"] {
+        world.roadstead(&format!("apply -f {}", world.write("class.yaml", &class.replace("1.0.0", version))?))?;
+    }
+    let why = "it got shop@3.0.0 after the restored backup, which has shop@1.0.0: it stays as it is until you give it shop@3.0.0 again";
+    let trouble = v1::Trouble { kind: v1::trouble::Kind::Blocked.into(), why: why.to_owned(), ..Default::default() };
+    world.report_trouble("second", Some(trouble)).await?;
+    let ask_for = |world: &Bridged, class: &str, priority: i32| {
+        let spec = json!({"spec": {"class": class, "priority": priority}});
+        world.kubectl(&format!("-n team patch tenant second --type=merge --patch={spec}"))
+    };
+    let has = |version: &'static str, priority: i32| {
+        move |tenant: &v1::Tenant| tenant.spec.as_ref().is_some_and(|spec| (spec.version.as_str(), spec.priority) == (version, priority))
+    };
+    // The bridge undoes this change, so it has then seen the trouble too.
+    update(world, "second", |spec| spec.priority = 1).await?;
+    until_tenant(world, "second", has("1.0.0", 0)).await?;
+    ask_for(world, "shop@2.0.0", 0)?;
+    world.until_reason(TEAM, "second", "VersionKept").await?;
+    ensure!(has("1.0.0", 0)(&world.tenant("second").await?), "the bridge has changed the class");
+    update(world, "second", |spec| "3.0.0".clone_into(&mut spec.version)).await?;
+    world.report_trouble("second", None).await?;
+
+    // Neither another reason nor a new bridge ends the guard.
+    world.bridge = None;
+    world.group.kill(1)?;
+    ask_for(world, "shop@2.0.0", 8)?;
+    world.start_bridge().await?;
+    world.until_reason(TEAM, "second", "ServiceUnavailable").await?;
+    world.group.start_replica(1)?;
+    world.until_reason(TEAM, "second", "VersionKept").await?;
+    ensure!(has("3.0.0", 0)(&world.tenant("second").await?), "the bridge has changed the tenant");
+    ask_for(world, "shop", 8)?;
+    until_tenant(world, "second", has("3.0.0", 8)).await.map(drop)
 }
