@@ -31,6 +31,14 @@ async fn until_tenant(world: &Bridged, name: &str, holds: impl Fn(&v1::Tenant) -
     .await
 }
 
+/// Changes a tenant without its object.
+async fn update(world: &Bridged, name: &str, change: impl FnOnce(&mut v1::TenantSpec)) -> Result<()> {
+    let mut spec = world.tenant(name).await?.spec.unwrap_or_default();
+    change(&mut spec);
+    world.placing()?.update_tenant(v1::UpdateTenantRequest { name: name.to_owned(), spec: Some(spec), ..Default::default() }).await?;
+    Ok(())
+}
+
 async fn check_none_is_deleted(world: &Bridged, count: usize) -> Result<()> {
     let all = roadstead_tests::tenants::all(&mut world.placing()?).await?;
     let deleted = Vec::from_iter(all.values().filter(|tenant| is_deleted(tenant)).map(|tenant| &tenant.name));

@@ -45,9 +45,8 @@ async fn the_object_wins_except_for_what_it_omits(world: &Bridged) -> Result<()>
     let mut changed = object(TEAM, "anvils", "acme");
     changed["spec"]["values"] = json!({"note": "from Git"});
     world.apply(&[changed])?;
-    let tenant = until_tenant(world, "anvils", |it| values(it).contains("from Git")).await?;
-    let by_hand = v1::TenantSpec { values_json: String::new(), desired: v1::Desired::Hibernated.into(), ..tenant.spec.unwrap_or_default() };
-    world.placing()?.update_tenant(v1::UpdateTenantRequest { name: tenant.name, spec: Some(by_hand), ..Default::default() }).await?;
+    until_tenant(world, "anvils", |it| values(it).contains("from Git")).await?;
+    update(world, "anvils", |spec| (spec.values_json, spec.desired) = (String::new(), v1::Desired::Hibernated.into())).await?;
     let tenant = until_tenant(world, "anvils", |it| values(it).contains("from Git")).await?;
     ensure!(tenant.spec.unwrap_or_default().desired() == v1::Desired::Hibernated, "the bridge has woken the tenant");
     Ok(())

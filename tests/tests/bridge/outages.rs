@@ -32,14 +32,6 @@ async fn no_outage_restore_or_deleted_namespace_deletes_a_tenant() -> Result<()>
     check_none_is_deleted(&world, MANY + 7).await
 }
 
-/// Changes a tenant without its object.
-async fn update(world: &Bridged, name: &str, change: impl FnOnce(&mut v1::TenantSpec)) -> Result<()> {
-    let mut spec = world.tenant(name).await?.spec.unwrap_or_default();
-    change(&mut spec);
-    world.placing()?.update_tenant(v1::UpdateTenantRequest { name: name.to_owned(), spec: Some(spec), ..Default::default() }).await?;
-    Ok(())
-}
-
 async fn objects_change_while_the_bridge_is_down(world: &mut Bridged) -> Result<()> {
     world.bridge = None;
     world.kubectl("-n team delete tenant second")?;
