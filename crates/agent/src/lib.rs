@@ -3,7 +3,8 @@
 //! [`roadstead_core::reconcile`] makes every decision, and [`roadstead_class`] renders the tenants' objects. This crate observes the
 //! cluster and carries out actions. Modules in reading order:
 //! - `desired` and `failed`: a tenant's desired state, and why a request has failed;
-//! - `folders` and [`backup`]: backups and restores with restic;
+//! - `folders`, [`whole_file`] and [`proxy`]: deletes folders, writes files, and reaches other servers;
+//! - [`backup`]: backups and restores with restic;
 //! - [`copier`]: one side of a copy, for tenants that move to another cluster;
 //! - [`mod@interpreter`]: the trait that each kind of cluster implements;
 //! - [`mover_pod`]: the program that copies volumes in a Kubernetes cluster;
@@ -27,6 +28,8 @@
 mod desired;
 mod failed;
 mod folders;
+pub mod whole_file;
+pub mod proxy;
 pub mod backup;
 pub mod copier;
 pub mod interpreter;

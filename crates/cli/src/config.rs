@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use roadstead_agent::whole_file;
 use roadstead_client::Context;
 use serde::{Deserialize, Serialize};
 
 use crate::failure::{Exit, Failure};
-use crate::whole_file;
 
 /// The environment variable with the path of the config file.
 pub const CONFIG_VARIABLE: &str = "ROADSTEAD_CONFIG";

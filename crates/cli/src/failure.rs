@@ -296,6 +296,12 @@ impl From<crate::pki::Error> for Failure {
     }
 }
 
+impl From<roadstead_agent::interpreter::Failed> for Failure {
+    fn from(failed: roadstead_agent::interpreter::Failed) -> Self {
+        Self::failed(failed.to_string())
+    }
+}
+
 impl From<std::io::Error> for Failure {
     fn from(error: std::io::Error) -> Self {
         Self::failed(error.to_string())

@@ -1,21 +1,14 @@
 //! Sends single requests over HTTPS through the client for Kubernetes, so that the program needs no second client for HTTPS.
 
 use axum::body::{Body, Bytes, to_bytes};
-use axum::http::{Request, Response, Uri};
+use axum::http::{Request, Response};
 use futures::future::BoxFuture;
+use roadstead_agent::proxy::config_for;
 
 /// The largest answer in bytes. Keys, claims and certificates are far smaller.
 const MAX_ANSWER_BYTES: usize = 1 << 20;
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
-
-/// The settings of a client for the host of an address, with the proxy that the environment names.
-pub(crate) fn config_for(address: &Uri) -> Result<kube::Config, Error> {
-    let (scheme, host) = address.scheme().zip(address.authority()).ok_or("the address has no host")?;
-    let mut config = kube::Config::new(format!("{scheme}://{host}").parse()?);
-    config.proxy_url = roadstead_controllers::kube_api::proxy_for(&config.cluster_url);
-    Ok(config)
-}
 
 /// See [`roadstead_portal::Fetch`]. It neither repeats a request nor follows a redirection. The caller sets the time limit.
 pub(crate) fn fetch(request: Request<Vec<u8>>, authorities: Vec<Vec<u8>>) -> BoxFuture<'static, Result<Response<Bytes>, String>> {

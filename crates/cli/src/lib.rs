@@ -1,7 +1,7 @@
 //! The library of the `roadstead` binary: commands and their output.
 //!
 //! In reading order:
-//! - [`failure`] (exit codes and hints), [`output`] (messages and tables), [`whole_file`] (writes files), `signals`;
+//! - [`failure`] (exit codes and hints), [`output`] (messages and tables), `signals`;
 //! - [`config`] (contexts), [`connection`] (flags that select a service), `identity` (the caller), `https` (requests to other
 //!   systems), [`input`] (reads documents), [`lookup`] (reads the objects that documents name), [`apply`] (sends documents),
 //!   [`pki`] (certificates);
@@ -10,7 +10,6 @@
 
 pub mod failure;
 pub mod output;
-pub mod whole_file;
 mod signals;
 pub mod config;
 pub mod connection;

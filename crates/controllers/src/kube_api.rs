@@ -4,16 +4,13 @@
 use std::path::Path;
 
 use hyper::Uri;
-use hyper_util::client::proxy::matcher::Matcher;
 use kube::config::{KubeConfigOptions, Kubeconfig, KubeconfigError};
 use kube::{Client, Config};
 use roadstead_agent::kube::retrying_client;
+use roadstead_agent::proxy::{choose, variable};
 use roadstead_client::ErrorKind;
 
 use crate::error::Error;
-
-/// The servers for which kubectl ignores `HTTPS_PROXY`.
-const LOOPBACK: &str = "localhost,127.0.0.0/8,::1";
 
 /// A client for a context of a kubeconfig file. `None` means the file or context that kubectl uses.
 ///
@@ -62,29 +59,14 @@ pub async fn config(kubeconfig: Kubeconfig, context: Option<&str>) -> Result<Con
     Ok(config)
 }
 
-/// The proxy that `HTTPS_PROXY` and `NO_PROXY` name for a server.
-#[must_use]
-pub fn proxy_for(server: &Uri) -> Option<Uri> {
-    proxy_of(&Kubeconfig::default(), None, server, variable)
-}
-
-fn variable(name: &str) -> Option<String> {
-    [name.to_owned(), name.to_lowercase()].iter().find_map(|name| std::env::var(name).ok().filter(|value| !value.is_empty()))
-}
-
-/// The kubeconfig's `proxy-url`, or else `HTTPS_PROXY` unless `NO_PROXY` names the server. kube 5.0 compares `NO_PROXY` with the proxy instead.
+/// The kubeconfig's `proxy-url`, or else `HTTPS_PROXY` unless `NO_PROXY` names the server.
 fn proxy_of(kubeconfig: &Kubeconfig, context: Option<&str>, server: &Uri, variable: impl Fn(&str) -> Option<String>) -> Option<Uri> {
     let named = || {
         let context = context.or(kubeconfig.current_context.as_deref())?;
         let cluster = &kubeconfig.contexts.iter().find(|named| named.name == context)?.context.as_ref()?.cluster;
         kubeconfig.clusters.iter().find(|named| named.name == *cluster)?.cluster.as_ref()?.proxy_url.clone().filter(|url| !url.is_empty())
     };
-    let applies = |proxy: &String| {
-        let direct = format!("{LOOPBACK},{}", variable("NO_PROXY").unwrap_or_default());
-        Matcher::builder().all(proxy.as_str()).no(direct).build_lossy().intercept(server).is_some()
-    };
-    let proxy = named().or_else(|| variable("HTTPS_PROXY").filter(applies))?;
-    if proxy.contains("://") { proxy } else { format!("http://{proxy}") }.parse().ok()
+    choose(named(), server, variable)
 }
 
 fn unusable(error: &dyn std::fmt::Display) -> Error {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use tokio::sync::Semaphore;
+use tracing::info;
 
 use super::restic::{Error, Repository};
 
@@ -19,6 +20,11 @@ fn turn_at(location: &str) -> Arc<Semaphore> {
 }
 
 impl Repository {
+    /// Waits for a creation whose backup was cancelled. It locks the repository, and removes a key that restic may be about to read.
+    pub(super) async fn await_creation(&self) {
+        drop(turn_at(&self.location).acquire().await);
+    }
+
     /// Dropping the future does not end restic.
     pub(super) async fn create(&self) -> Result<(), Error> {
         let (repository, turn) = (self.clone(), turn_at(&self.location));
@@ -29,6 +35,9 @@ impl Repository {
             };
             if !follows_another || repository.restic().run(&["snapshots", "--no-lock"], &[]).await.is_err() {
                 repository.restic().run(&["init"], &[]).await?;
+                if let Err(why) = repository.quicken_key().await {
+                    info!(?repository, %why, "a repository keeps the slow key that restic has made");
+                }
             }
             Ok::<_, Error>(())
         };

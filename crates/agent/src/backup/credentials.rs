@@ -6,7 +6,6 @@ use std::io::{self, Write};
 use std::os::fd::AsRawFd;
 
 use rustix::fs::{MemfdFlags, memfd_create};
-use tokio::process::Command;
 
 /// The starts of the variables that credentials may set. Others could make restic run a program.
 const ALLOWED: [&str; 5] = ["AWS_", "AZURE_", "GOOGLE_", "RESTIC_CACERT", "RESTIC_AWS_ASSUME_ROLE_"];
@@ -74,23 +73,23 @@ pub(super) fn ignored(credentials: &Credentials) -> String {
     }
 }
 
-/// Returns the files that must stay open while the command runs.
-pub(super) fn pass(mut credentials: Credentials, command: &mut Command) -> io::Result<Vec<File>> {
+/// The variables for these credentials, and the files that must stay open while the variables are in use.
+pub(super) fn variables(mut credentials: Credentials) -> io::Result<(BTreeMap<String, String>, Vec<File>)> {
     add_identity(&mut credentials);
-    let mut files = Vec::new();
+    let (mut variables, mut files) = (BTreeMap::new(), Vec::new());
     for (name, value) in credentials.iter().filter(|(name, _)| is_allowed(name)) {
-        command.env(name, value.trim());
+        variables.insert(name.clone(), value.trim().to_owned());
         if FILES.contains(&name.as_str()) && !value.starts_with('/') {
             if value.contains(RUNS_PROGRAM) {
                 return Err(io::Error::other(format!("{name} has a {RUNS_PROGRAM}: give keys, or use a workload identity")));
             }
             let mut file = File::from(memfd_create("credentials", MemfdFlags::CLOEXEC)?);
             file.write_all(value.as_bytes())?;
-            command.env(name, format!("/proc/{}/fd/{}", std::process::id(), file.as_raw_fd()));
+            variables.insert(name.clone(), format!("/proc/{}/fd/{}", std::process::id(), file.as_raw_fd()));
             files.push(file);
         }
     }
-    Ok(files)
+    Ok((variables, files))
 }
 
 #[cfg(test)]
@@ -103,13 +102,13 @@ mod tests {
             let all = [("AWS_SHARED_CREDENTIALS_FILE", content), ("RESTIC_AWS_ASSUME_ROLE_ARN", "role"), ("RESTIC_PASSWORD_COMMAND", "id")];
             Credentials::from(all.map(|(name, value)| (name.to_owned(), value.to_owned())))
         };
-        let mut command = Command::new("sh");
-        let _files = pass(given("[default]\n"), &mut command).unwrap();
+        let mut command = tokio::process::Command::new("sh");
+        let (passed, _files) = variables(given("[default]\n")).unwrap();
         let script = "cat $AWS_SHARED_CREDENTIALS_FILE; echo $RESTIC_AWS_ASSUME_ROLE_ARN $RESTIC_PASSWORD_COMMAND";
-        assert_eq!(command.args(["-c", script]).output().await.unwrap().stdout, b"[default]\nrole\n");
+        assert_eq!(command.envs(passed).args(["-c", script]).output().await.unwrap().stdout, b"[default]\nrole\n");
         assert!(ignored(&given("")).ends_with(": RESTIC_PASSWORD_COMMAND"));
         let misspelt = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACESS_KEY"].map(|name| (name.to_owned(), String::new()));
         assert!(ignored(&misspelt.into()).ends_with("lack the key AWS_SECRET_ACCESS_KEY"));
-        assert!(pass(given("[default]\ncredential_process = id"), &mut command).is_err());
+        assert!(variables(given("[default]\ncredential_process = id")).is_err());
     }
 }

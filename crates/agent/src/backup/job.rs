@@ -87,6 +87,7 @@ impl Call {
         if volume.is_none() && matches!(self.job, Job::Save { .. } | Job::Fill(_) | Job::Empty | Job::Verify(_)) {
             return Err(Failed::Refused("the job names no volume".to_owned()));
         }
+        self.repository.await_creation().await;
         let folder = volume.unwrap_or(Path::new("/"));
         let patience = if matches!(self.job, Job::Save { holds_writes: true, .. }) { STALL_WITH_LOCK } else { Duration::MAX };
         Ok(self.job.run(&Restic { repository: &self.repository, folder, scratch, accepted: self.accepted, patience }).await?)
@@ -118,7 +119,7 @@ impl Job {
                 unpack(&Restic { folder, ..*restic }, snapshot, &["--no-cache", "--verify"]).await?;
             }
             Self::Erase { must_exist } => match erase(restic).await {
-                // An earlier attempt has changed the password.
+                // The password opens no key any more.
                 Err(error) if error.code == Some(WRONG_PASSWORD) || error.code == Some(NO_REPOSITORY) && !must_exist => {}
                 result => result?,
             },
@@ -205,7 +206,11 @@ async fn erase(restic: &Restic<'_>) -> Result<(), Error> {
     }
     // An earlier attempt may have removed the snapshots, but not their data.
     restic.run(&["prune"], &[]).await?;
-    restic.run(&["key", "passwd", "--new-password-file=/dev/stdin"], key_text(rand::random()).as_bytes()).await.map(drop)
+    // This replaces one key. An interrupted creation may have left two.
+    for _ in 0..2 {
+        restic.run(&["key", "passwd", "--new-password-file=/dev/stdin"], key_text(rand::random()).as_bytes()).await?;
+    }
+    Ok(())
 }
 
 async fn fill(restic: &Restic<'_>, files: &Files) -> Result<(), Error> {

@@ -247,10 +247,11 @@ impl Restic<'_> {
 
     /// The files must stay open while the command runs.
     fn command(&self) -> io::Result<(Command, Vec<File>)> {
-        let mut command = Command::new("restic");
+        // To search a changed `PATH`, the standard library would fork, which takes longer the more memory the agent has.
+        let mut command = Command::new(which::which("restic").unwrap_or_else(|_| "restic".into()));
         command.env_clear().envs(INHERITED.into_iter().filter_map(|name| Some((name, std::env::var_os(name)?))));
-        let files = credentials::pass(self.repository.credentials.clone(), &mut command)?;
-        command.env("RESTIC_REPOSITORY", &self.repository.location).env("RESTIC_PASSWORD", &self.repository.password);
+        let (variables, files) = credentials::variables(self.repository.credentials.clone())?;
+        command.envs(variables).env("RESTIC_REPOSITORY", &self.repository.location).env("RESTIC_PASSWORD", &self.repository.password);
         // If the agent is killed, the next line about progress ends restic. The other two values fit it into a mover's memory.
         command.envs([("RESTIC_PROGRESS_FPS", "1"), ("GOMEMLIMIT", "300MiB")]);
         command.env("GOMAXPROCS", std::thread::available_parallelism().map_or(1, |cores| cores.get().min(MAX_THREADS)).to_string());

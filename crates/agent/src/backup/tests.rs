@@ -9,7 +9,7 @@ use std::process::Command;
 use futures::FutureExt;
 use roadstead_mover::Accepted;
 
-use super::{Call, Credentials, Job, Repository};
+use super::{Call, Credentials, Job, Repository, Survey};
 
 fn runs(command: &mut Command) -> bool {
     command.output().is_ok_and(|it| it.status.success())
@@ -40,7 +40,7 @@ impl Drop for View {
 }
 
 fn repository_in(folder: &Path) -> Repository {
-    Repository { location: folder.display().to_string(), password: "password".to_owned(), credentials: Credentials::new() }
+    Repository { location: folder.display().to_string(), password: "5a".repeat(32), credentials: Credentials::new() }
 }
 
 fn save() -> Job {
@@ -121,4 +121,48 @@ async fn a_cancelled_creation_completes_the_repository_once() {
     repository.create().await.unwrap();
     assert_eq!(folder.path().join("keys").read_dir().unwrap().count(), 1);
     Call::new(repository, Job::List { may_create: false }).run(None, None).await.unwrap();
+}
+
+/// scrypt's `N` in each key of a repository.
+fn costs_of_keys(repository: &Path) -> Vec<u64> {
+    let read = |file: PathBuf| serde_json::from_slice::<serde_json::Value>(&std::fs::read(file).unwrap()).unwrap();
+    Vec::from_iter(repository.join("keys").read_dir().unwrap().map(|file| read(file.unwrap().path())["N"].as_u64().unwrap()))
+}
+
+#[tokio::test]
+async fn only_a_random_password_gets_a_quick_key() {
+    if !has_restic() {
+        return not_run("quick keys: needs restic");
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let (source, quick, slow) = (volume_in(folder.path()), folder.path().join("quick"), folder.path().join("slow"));
+    for repository in [repository_in(&quick), Repository { password: "chosen".to_owned(), ..repository_in(&slow) }] {
+        repository.create().await.unwrap();
+        Call::new(repository.clone(), save()).run(Some(&source), None).await.unwrap();
+        repository.restic().run(&["check", "--read-data"], &[]).await.unwrap();
+    }
+    assert_eq!(costs_of_keys(&quick), [16]);
+    assert!(matches!(costs_of_keys(&slow)[..], [cost] if cost > 16));
+    let stranger = Repository { password: "a5".repeat(32), ..repository_in(&quick) };
+    assert!(matches!(stranger.survey().await.unwrap(), Survey::Erased));
+}
+
+#[tokio::test]
+async fn a_repository_that_has_kept_both_keys_works_and_is_erased_whole() {
+    if !has_restic() {
+        return not_run("two keys: needs restic");
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let (source, store) = (volume_in(folder.path()), folder.path().join("store"));
+    let repository = repository_in(&store);
+    repository.restic().run(&["init"], &[]).await.unwrap();
+    let slow = store.join("keys").read_dir().unwrap().next().unwrap().unwrap().path();
+    let content = std::fs::read(&slow).unwrap();
+    repository.quicken_key().await.unwrap();
+    std::fs::write(&slow, content).unwrap();
+    assert_eq!(costs_of_keys(&store).len(), 2);
+
+    Call::new(repository.clone(), save()).run(Some(&source), None).await.unwrap();
+    Call::new(repository.clone(), Job::Erase { must_exist: true }).run(None, None).await.unwrap();
+    assert!(matches!(repository.survey().await.unwrap(), Survey::Erased));
 }

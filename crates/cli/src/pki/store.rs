@@ -322,5 +322,5 @@ fn read(path: &Path) -> Result<String, Error> {
 }
 
 fn write(path: &Path, text: &str, mode: u32) -> Result<(), Error> {
-    crate::whole_file::replace(path, text.as_bytes(), mode).map_err(|source| file_error("write", path, source))
+    roadstead_agent::whole_file::replace(path, text.as_bytes(), mode).map_err(|source| file_error("write", path, source))
 }

@@ -4,6 +4,7 @@
 use std::cell::RefCell;
 use std::path::PathBuf;
 
+use roadstead_agent::whole_file;
 use roadstead_api::v1;
 use roadstead_client::Client;
 use roadstead_controllers::error::Error;
@@ -18,7 +19,6 @@ use super::Trial;
 use super::agents::capacity_of_nodes;
 use super::local::LocalClusters;
 use crate::failure::Failure;
-use crate::whole_file;
 
 /// The file in the folder of `dev` that keeps the model between two starts.
 const FILE: &str = "model-cloud.json";

@@ -57,7 +57,7 @@ impl LocalPortal {
         }
         let late = |_| Failure::failed(format!("the service has not created token/{TOKEN} in time"));
         let secret = tokio::time::timeout(TOKEN_TIMEOUT, replace_token(client)).await.map_err(late)??;
-        crate::whole_file::replace(&file, format!("{secret}\n").as_bytes(), 0o600)
+        roadstead_agent::whole_file::replace(&file, format!("{secret}\n").as_bytes(), 0o600)
             .map_err(|error| Failure::failed(format!("cannot write {}: {error}", file.display())))?;
         Ok(secret)
     }

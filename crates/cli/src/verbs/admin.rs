@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
+use roadstead_agent::whole_file::WholeFile;
 use roadstead_api::v1;
 use roadstead_client::leader::LeaderLookup;
 use roadstead_client::{Client, Error, request_id, send};
@@ -19,7 +20,6 @@ use crate::connection::Connection;
 use crate::failure::{Exit, Failure};
 use crate::output::flags::Output;
 use crate::output::{Format, Table, dash_or, out, print_note, status};
-use crate::whole_file::WholeFile;
 
 /// Size of the chunks in which a backup is sent.
 const CHUNK_BYTES: usize = 256 << 10;

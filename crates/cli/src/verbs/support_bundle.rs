@@ -14,12 +14,12 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use roadstead_agent::whole_file::WholeFile;
 
 use self::bundle::Bundle;
 use crate::connection::Connection;
 use crate::failure::{Exit, Failure};
 use crate::output::out;
-use crate::whole_file::WholeFile;
 
 /// Arguments of `roadstead support-bundle`.
 #[derive(Debug, Args)]

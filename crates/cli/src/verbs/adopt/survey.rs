@@ -3,13 +3,13 @@
 use std::io;
 use std::path::Path;
 
+use roadstead_agent::whole_file::{self, USUAL_MODE};
 use roadstead_class::TENANT_LABEL;
 use roadstead_class::survey::{Found, Options, Survey, survey};
 
 use super::{Adopt, report};
 use crate::failure::{Exit, Failure};
 use crate::output::print_note;
-use crate::whole_file::{self, USUAL_MODE};
 
 const REPORT: &str = "report.txt";
 /// The most entries of a list on the terminal. The file has all of them.

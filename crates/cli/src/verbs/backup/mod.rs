@@ -1,5 +1,5 @@
 //! `backup` and `get backups`. Further modules: `tenant` (its backups), `keys` (the recovery key), `verify`, `erase`, `restoring` (what all
-//! restores share), `recovery` (restores that need the recovery key), `bucket` (files of a store), `service_files` and
+//! restores share), `recovery` (restores that need the recovery key), `bucket` (looks into a store), `service_files` and
 //! `service_schedule` (backups of the placement service), `found` (what a
 //! store has of a tenant), `hostnames`, `forecast` and `gone` (tenants that only a store has), `restore`, `clone`.
 
@@ -9,7 +9,6 @@ mod verify;
 pub(super) mod erase;
 mod restoring;
 pub(super) mod recovery;
-mod bucket_client;
 pub(super) mod bucket;
 pub(super) mod service_files;
 pub(super) mod service_schedule;

@@ -6,13 +6,14 @@ use std::collections::BTreeSet;
 use std::io::Write;
 use std::path::Path;
 
+use roadstead_agent::backup::{Folder, Variables};
 use roadstead_api::v1;
 use roadstead_client::{Client, send};
 use roadstead_core::model::secret::PublicKey;
 use roadstead_seal::file::{decrypt, encrypt};
 use roadstead_seal::repository::parse_key;
 
-use super::bucket::{Folder, Variables, of_environment};
+use super::bucket::of_environment;
 use crate::failure::{Exit, Failure};
 use crate::output::{print_note, status};
 
@@ -91,7 +92,7 @@ pub(in crate::verbs) async fn read(client: &Client, location: &str, key_file: &P
 async fn choose_from(folder: &str, own_ending: &str) -> Failure {
     let names = match Folder::at(folder, &of_environment).names().await {
         Ok(names) => BTreeSet::from_iter(names.into_iter().filter(|name| name.ends_with(ENDING))),
-        Err(failure) => return failure,
+        Err(failed) => return failed.into(),
     };
     if names.is_empty() {
         return Failure::new(Exit::NotFound, format!("{folder} has no backups of the service"));

@@ -4,13 +4,13 @@ use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
+use roadstead_agent::whole_file;
 use roadstead_client::Context;
 use roadstead_portal::login_messages::Granted;
 use serde::{Deserialize, Serialize};
 
 use super::portal::Portal;
 use crate::failure::Failure;
-use crate::whole_file;
 
 const RECORD: &str = "login.json";
 

@@ -8,6 +8,7 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
+use roadstead_agent::whole_file;
 use roadstead_api::v1;
 use roadstead_client::{Client, send};
 use roadstead_documents::document::{Kind, Spec};
@@ -19,7 +20,6 @@ use serde::Serialize;
 use crate::failure::Failure;
 use crate::input::check_join;
 use crate::output::{Format, out, print_line, print_note};
-use crate::whole_file;
 
 /// The maximum number of tenants in one call; the limit of the service.
 const NAMES_PER_CALL: usize = 1000;

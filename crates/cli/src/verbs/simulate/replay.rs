@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
+use roadstead_agent::whole_file::{self, USUAL_MODE, WholeFile};
 use roadstead_core::model::Timestamp;
 use roadstead_documents::files::Loaded;
 use roadstead_replay::trace::{self, DateOrder, Problem};
@@ -17,7 +18,6 @@ use super::{fleet, page, tenants};
 use crate::failure::Failure;
 use crate::output::flags::Report;
 use crate::output::print_note;
-use crate::whole_file::{self, USUAL_MODE, WholeFile};
 
 #[derive(Debug, Args)]
 pub(super) struct Replay {

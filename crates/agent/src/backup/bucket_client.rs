@@ -3,6 +3,7 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use http_body_util::BodyExt;
 use object_store::ClientOptions;
 use object_store::client::{HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService};
 
@@ -28,11 +29,10 @@ impl BucketClient {
     }
 
     async fn send(&self, request: HttpRequest) -> Result<HttpResponse, Box<dyn std::error::Error + Send + Sync>> {
-        let mut config = crate::https::config_for(request.uri())?;
+        let mut config = crate::proxy::config_for(request.uri())?;
         config.root_cert_file = self.authorities.as_ref().map(Into::into);
         let (head, body) = request.into_parts();
-        let body = axum::body::to_bytes(axum::body::Body::new(body), usize::MAX).await?;
-        let request = axum::http::Request::from_parts(head, kube::client::Body::from(body));
+        let request = hyper::Request::from_parts(head, kube::client::Body::from(body.collect().await?.to_bytes()));
         let client = kube::Client::try_from(config)?;
         let (head, body) = client.send(request).await?.into_parts();
         if let Some(region) = head.headers.get("x-amz-bucket-region").and_then(|it| it.to_str().ok()) {
