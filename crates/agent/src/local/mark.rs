@@ -12,6 +12,8 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// The variable with the absolute path of the workload's log.
 const VARIABLE: &str = "ROADSTEAD_LOG_FILE";
+/// Sets limits, and becomes another program. It is a part of util-linux.
+const PRLIMIT: &str = "/usr/bin/prlimit";
 /// How the line with the limit begins in `/proc/PID/limits`.
 const LIMIT_LINE: &str = "Max file locks";
 
@@ -29,6 +31,19 @@ impl Mark {
         Ok(Self { log, limit: u64::from_le_bytes(hash) >> 2 | 1 << 62 })
     }
 
+    /// A command that starts a marked process. [`Self::put_on`] needs `fork`, whose time grows with the agent's memory, so this prefers
+    /// `prlimit`. That would report a missing program only in its output.
+    pub(super) fn command(&self, program: &str, is_found: bool) -> Command {
+        let uses_prlimit = is_found && getrlimit(Resource::Locks).maximum.is_none() && Path::new(PRLIMIT).is_file();
+        let mut command = Command::new(if uses_prlimit { PRLIMIT } else { program });
+        if uses_prlimit {
+            command.args([&format!("--locks={}:", self.limit), "--", program]).env(VARIABLE, &self.log);
+        } else {
+            self.put_on(&mut command);
+        }
+        command
+    }
+
     /// Marks the process that a command starts. If the agent's own hard limit is lower, the process gets only the variable.
     pub(super) fn put_on(&self, command: &mut Command) {
         let limit = Rlimit { current: Some(self.limit), ..getrlimit(Resource::Locks) };
@@ -42,11 +57,15 @@ impl Mark {
 
     pub(super) fn is_on(&self, pid: i32) -> bool {
         let limits = std::fs::read_to_string(format!("/proc/{pid}/limits")).unwrap_or_default();
-        let soft_limit = limits.lines().find_map(|line| line.strip_prefix(LIMIT_LINE)?.split_whitespace().next()?.parse().ok());
+        let soft_limit: Option<u64> =
+            limits.lines().find_map(|line| line.strip_prefix(LIMIT_LINE)?.split_whitespace().next()?.parse().ok());
         let has_variable = |all: Vec<u8>| {
             let wanted = [VARIABLE.as_bytes(), b"=", self.log.as_os_str().as_encoded_bytes()].concat();
             all.split(|byte| *byte == 0).any(|found| found == wanted)
         };
-        soft_limit == Some(self.limit) || std::fs::read(format!("/proc/{pid}/environ")).is_ok_and(has_variable)
+        match soft_limit {
+            Some(limit) if limit >> 62 == 1 => limit == self.limit,
+            _ => std::fs::read(format!("/proc/{pid}/environ")).is_ok_and(has_variable),
+        }
     }
 }

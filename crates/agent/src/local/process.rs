@@ -8,7 +8,7 @@ use std::io;
 use std::net::{Ipv4Addr, TcpStream};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
 
 use roadstead_class::LocalProcess;
@@ -130,10 +130,10 @@ impl Process {
         let out = File::options().create(true).append(true).open(log)?;
         let port = self.program.listens.then(free_port).transpose()?;
         let with_port = |text: &String| port.map_or_else(|| text.clone(), |port| text.replace(LocalProcess::PORT, &port.to_string()));
-        let mut command = Command::new(program);
+        let path = self.program.env.get("PATH").map(Into::into).or_else(|| std::env::var_os("PATH"));
+        let mut command = Mark::of(log)?.command(program, which::which_in(program, path, folder).is_ok());
         command.args(arguments.iter().map(with_port)).envs(self.program.env.iter().map(|(name, value)| (name, with_port(value))));
         command.current_dir(folder).process_group(0);
-        Mark::of(log)?.put_on(&mut command);
         let child = command.stdin(Stdio::null()).stdout(out.try_clone()?).stderr(out).spawn()?;
         let pid = i32::try_from(child.id()).map_err(|_| io::Error::other("the process id is out of range"))?;
         self.identity = start_time(pid).map(|started| Identity { pid, started, port });
