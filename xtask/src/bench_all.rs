@@ -16,7 +16,7 @@ const PAGE: &str = "docs/reference/benchmarks.md";
 const END: &str = "<!---->";
 
 /// The commands. A run is named after its benchmark, unless it begins with `NAME=`.
-const RUNS: [&str; 44] = [
+const RUNS: [&str; 46] = [
     "durable-place --rounds 3 --seconds 8",
     "durable-stream --rounds 1 --seconds 8",
     "read --rounds 1 --seconds 8",
@@ -46,12 +46,14 @@ const RUNS: [&str; 44] = [
     "copy-million",
     "freeze --rounds 10",
     "fleet-move --at-once 100",
+    "fleet-move-all=fleet-move --at-once 500",
     "move-live",
-    "move-sqlite=move-live --database sqlite",
+    "move-sqlite=move-live --database sqlite --moves 10 --restarts 3",
     "backup",
     "recover",
     "gate",
     "wake",
+    "wake-unordered=wake --unordered --cycles 10 --peer-cycles 10",
     "sign-up",
     "shared-gate",
     "density",

@@ -173,7 +173,7 @@ pub(crate) async fn stream(arguments: &[String]) -> Result<Report> {
         ],
         details: json!({
             "rounds": settings.rounds, "connections": settings.connections, "clients": settings.clients, "batch": BATCH, "window": WINDOW,
-            "roadstead": own.json(), "etcd_unary": unary.json(), "etcd_batched": batched.json(),
+            "roadstead": own.json(), "etcd_unary": unary.json(), "etcd_batched": batched.json(), "over_batched": over(&batched),
         }),
     })
 }

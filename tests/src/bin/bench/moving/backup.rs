@@ -79,7 +79,7 @@ pub(crate) async fn run(arguments: &[String]) -> Result<Report> {
 
 fn compare(own: &Timing, peer: &Timing) -> Value {
     json!({
-        "roadstead_s": own.took_s, "restic_s": peer.took_s, "difference_s": own.took_s - peer.took_s,
+        "roadstead_s": own.took_s, "restic_s": peer.took_s, "ratio": own.took_s / peer.took_s, "difference_s": own.took_s - peer.took_s,
         "wait_s": own.wait_s, "restic_wait_s": peer.wait_s,
     })
 }

@@ -1,5 +1,5 @@
 //! `wake`: the time until a sleeping web program with PostgreSQL answers through a real entry. The peer is a shop that never sleeps, whose
-//! workloads are scaled up by hand: in the same order, and all at once. Its client asks again every 20 ms.
+//! workloads are scaled up by hand in the same order. Its client asks again every 20 ms.
 
 use std::time::{Duration, Instant};
 
@@ -29,16 +29,19 @@ struct Settings {
     /// How often the shop falls asleep and is woken.
     #[arg(long, default_value_t = 200)]
     cycles: u32,
-    /// How often the peer is started in each of the two ways.
+    /// How often the peer is started.
     #[arg(long, default_value_t = 20)]
     peer_cycles: u32,
+    /// Leave `quiesce` out of the class, so that all workloads start at once.
+    #[arg(long)]
+    unordered: bool,
 }
 
 /// Runs the benchmark.
 pub(crate) async fn run(arguments: &[String]) -> Result<Report> {
     let settings = Settings::parse_from(std::iter::once("wake").chain(arguments.iter().map(String::as_str)));
     let clusters = Clusters::start(&[EntryKind::Ingress], false).await?;
-    clusters.apply_sleepy("1.0.0", |text| text)?;
+    clusters.apply_sleepy("1.0.0", |text| if settings.unordered { text.replace("  quiesce:", "  # quiesce:") } else { text })?;
     // Otherwise the agent would scale the peer up again.
     let ceded = "cede: ['Deployment/web:spec.replicas', 'StatefulSet/db:spec.replicas']\n  sleep: {after: never";
     clusters.apply_sleepy("2.0.0", |text| text.replace("sleep: {after: 1h", ceded))?;
@@ -46,7 +49,7 @@ pub(crate) async fn run(arguments: &[String]) -> Result<Report> {
         clusters.place_sleepy(name, version)?;
         until("the shop has its table", || clusters.ask(0, name, ("POST", "/table"), "")).await?;
     }
-    let (mut wakes, mut by_hand, mut failed, mut written) = (Vec::new(), [Vec::new(), Vec::new()], 0_u32, Vec::new());
+    let (mut wakes, mut by_hand, mut failed, mut written) = (Vec::new(), Vec::new(), 0_u32, Vec::new());
     for cycle in 0..settings.cycles {
         clusters.put_to_sleep(&[SLEEPER]).await?;
         let began = Instant::now();
@@ -59,27 +62,25 @@ pub(crate) async fn run(arguments: &[String]) -> Result<Report> {
         }
         wakes.push(began.elapsed().as_secs_f64());
         eprintln!("cycle {cycle}: answered after {:.2?}", began.elapsed());
-        if cycle * settings.peer_cycles >= u32::try_from(by_hand[0].len())? * settings.cycles {
-            for (is_in_order, times) in [true, false].into_iter().zip(&mut by_hand) {
-                times.push(start_by_hand(&clusters, is_in_order).await?.as_secs_f64());
-            }
+        if cycle * settings.peer_cycles >= u32::try_from(by_hand.len())? * settings.cycles {
+            by_hand.push(start_by_hand(&clusters, !settings.unordered).await?.as_secs_f64());
         }
     }
     let all = clusters.ask(0, SLEEPER, ("GET", "/all"), "").await?;
     let wrong = written.iter().filter(|order| all.lines().filter(|line| line == order).count() != 1).count();
-    let (ours, in_order) = (median(&wakes), median(&by_hand[0]));
+    let (ours, peer) = (median(&wakes), median(&by_hand));
     Ok(Report {
         bench: "wake",
         unit: "s",
         value: ours,
-        ratio: ours / in_order,
+        ratio: ours / peer,
         checks: vec![
-            Check::at_most("seconds by which the median exceeds that of a start by hand", ours - in_order, 0.3),
+            Check::at_most("seconds by which the median exceeds that of a start by hand", ours - peer, 0.3),
             Check::at_most("failed requests", failed.into(), 0.0),
             Check::at_most("orders that are lost or doubled", wrong as f64, 0.0),
-            Check::at_least("cycles", settings.cycles.into(), 200.0),
+            Check::at_least("cycles", settings.cycles.into(), if settings.unordered { 10.0 } else { 200.0 }),
         ],
-        details: json!({"by_hand_in_order": in_order, "by_hand_at_once": median(&by_hand[1]), "wakes": wakes, "by_hand": by_hand}),
+        details: json!({"by_hand_s": peer, "wakes": wakes, "by_hand": by_hand}),
     })
 }
 
