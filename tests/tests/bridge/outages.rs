@@ -10,8 +10,8 @@ use super::*;
 const MANY: usize = 1000;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_outage_restore_or_deleted_namespace_deletes_a_tenant() -> Result<()> {
-    let mut world = start(true).await?;
+async fn no_outage_or_restore_deletes_a_tenant() -> Result<()> {
+    let mut world = start(false).await?;
     world.start_bridge().await?;
     world.apply(&[confirmed(object(TEAM, "first", "acme")), object(TEAM, "second", "acme")])?;
     for name in ["first", "second"] {
@@ -22,14 +22,31 @@ async fn no_outage_restore_or_deleted_namespace_deletes_a_tenant() -> Result<()>
     the_service_is_down(&mut world).await?;
     the_api_server_forgets_an_object(&mut world).await?;
     the_service_forgets_a_tenant(&world).await?;
-    a_namespace_with_many_objects_is_deleted(&world).await?;
 
     world.kubectl("delete customresourcedefinition tenants.roadstead.dev --timeout=300s")?;
     until("the bridge has defined its kind again", || async { world.apply(&[object(TEAM, "second", "acme")]) }).await?;
     world.until_reason(TEAM, "second", "Running").await?;
     // This comes last, because verdicts wait for an agent once it has reported.
     a_version_that_the_backup_lacks_is_kept(&mut world).await?;
-    check_none_is_deleted(&world, MANY + 7).await
+    check_none_is_deleted(&world, 7).await
+}
+
+/// Every tenth object confirms its deletion.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_deleted_namespace_with_many_objects_deletes_no_tenant() -> Result<()> {
+    let mut world = start(true).await?;
+    world.start_bridge().await?;
+    let numbered = |number: usize| object(SHOPS, &format!("shop-{number}"), "acme");
+    world.create(SHOPS, (0..MANY).map(|number| if number % 10 == 0 { confirmed(numbered(number)) } else { numbered(number) })).await?;
+    let api = &world.objects(SHOPS).await?;
+    let left = |has_ended: fn(&Value) -> bool| async move {
+        let all = api.list(&Default::default()).await?;
+        Ok(all.into_iter().filter(|it| !has_ended(&it.data)).filter_map(|it| it.metadata.name).collect())
+    };
+    until_none_left("all objects have tenants", || left(|object| object["status"]["uid"].is_string())).await?;
+    world.kubectl("delete namespace shops --wait=false")?;
+    until_none_left("all objects are gone", || left(|_| false)).await?;
+    check_none_is_deleted(&world, MANY).await
 }
 
 async fn objects_change_while_the_bridge_is_down(world: &mut Bridged) -> Result<()> {
@@ -117,21 +134,6 @@ async fn the_service_forgets_a_tenant(world: &Bridged) -> Result<()> {
     world.kubectl("-n team wait tenant/leaving --for=delete --timeout=300s")?;
     until_tenant(world, "third", has_change).await?;
     check_none_is_deleted(world, 7).await
-}
-
-/// Every tenth object confirms its deletion.
-async fn a_namespace_with_many_objects_is_deleted(world: &Bridged) -> Result<()> {
-    let numbered = |number: usize| object(SHOPS, &format!("shop-{number}"), "acme");
-    world.create(SHOPS, (0..MANY).map(|number| if number % 10 == 0 { confirmed(numbered(number)) } else { numbered(number) })).await?;
-    let api = &world.objects(SHOPS).await?;
-    let left = |has_ended: fn(&Value) -> bool| async move {
-        let all = api.list(&Default::default()).await?;
-        Ok(all.into_iter().filter(|it| !has_ended(&it.data)).filter_map(|it| it.metadata.name).collect())
-    };
-    until_none_left("all objects have tenants", || left(|object| object["status"]["uid"].is_string())).await?;
-    world.kubectl("delete namespace shops --wait=false")?;
-    until_none_left("all objects are gone", || left(|_| false)).await?;
-    check_none_is_deleted(world, MANY + 7).await
 }
 
 /// The tenant has got version 3 after the restored backup, and its object asks for version 2.
