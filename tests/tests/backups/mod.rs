@@ -27,6 +27,7 @@ const BACKUPS: usize = 20;
 async fn every_backup_of_a_busy_database_is_intact_and_the_last_one_survives_the_cluster() -> Result<()> {
     let (fleet, [source, target]) = Fleet::start().await?;
     let repository = place(&fleet).await.with_context(|| source.state())?;
+    repository.check_key_is_replaced()?;
     let acknowledged = back_up_under_load(&fleet, &source).with_context(|| source.state())?;
 
     let tags = repository.tags("Requested")?;

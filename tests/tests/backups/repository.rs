@@ -30,6 +30,13 @@ impl Repository {
         Ok(tags.filter(|tag| tag.starts_with("backup=")).map(str::to_owned).collect())
     }
 
+    /// The key that restic makes has the name of a host.
+    pub(super) fn check_key_is_replaced(&self) -> Result<()> {
+        let keys: Vec<Value> = serde_json::from_str(&output(self.restic().args(["key", "list", "--json"]))?)?;
+        ensure!(matches!(&keys[..], [key] if key["userName"] == "roadstead" && key["hostName"] == ""), "{keys:?}");
+        Ok(())
+    }
+
     pub(super) fn check_marked(&self) -> Result<()> {
         ensure!(output(self.restic().args(["snapshots", "--json", "--host", "tenant.deleted"]))? != "[]", "it has no mark");
         Ok(())
