@@ -32,10 +32,11 @@ impl Mark {
     }
 
     /// A command that starts a marked process. [`Self::put_on`] needs `fork`, whose time grows with the agent's memory, so this prefers
-    /// `prlimit`. That would report a missing program only in its output.
-    pub(super) fn command(&self, program: &str, is_found: bool) -> Command {
+    /// `prlimit`. If the program cannot be executed, `prlimit` ends with 126 or 127, and says why in its output.
+    pub(super) fn command(&self, program: &str, is_found: bool, variables: impl Iterator<Item = (String, String)>) -> Command {
         let uses_prlimit = is_found && getrlimit(Resource::Locks).maximum.is_none() && Path::new(PRLIMIT).is_file();
         let mut command = Command::new(if uses_prlimit { PRLIMIT } else { program });
+        command.envs(variables);
         if uses_prlimit {
             command.args([&format!("--locks={}:", self.limit), "--", program]).env(VARIABLE, &self.log);
         } else {

@@ -131,9 +131,9 @@ impl Process {
         let port = self.program.listens.then(free_port).transpose()?;
         let with_port = |text: &String| port.map_or_else(|| text.clone(), |port| text.replace(LocalProcess::PORT, &port.to_string()));
         let path = self.program.env.get("PATH").map(Into::into).or_else(|| std::env::var_os("PATH"));
-        let mut command = Mark::of(log)?.command(program, which::which_in(program, path, folder).is_ok());
-        command.args(arguments.iter().map(with_port)).envs(self.program.env.iter().map(|(name, value)| (name, with_port(value))));
-        command.current_dir(folder).process_group(0);
+        let variables = self.program.env.iter().map(|(name, value)| (name.clone(), with_port(value)));
+        let mut command = Mark::of(log)?.command(program, which::which_in(program, path, folder).is_ok(), variables);
+        command.args(arguments.iter().map(with_port)).current_dir(folder).process_group(0);
         let child = command.stdin(Stdio::null()).stdout(out.try_clone()?).stderr(out).spawn()?;
         let pid = i32::try_from(child.id()).map_err(|_| io::Error::other("the process id is out of range"))?;
         self.identity = start_time(pid).map(|started| Identity { pid, started, port });
