@@ -20,7 +20,8 @@ fn turn_at(location: &str) -> Arc<Semaphore> {
 }
 
 impl Repository {
-    /// Waits for a creation whose backup was cancelled. It locks the repository, and removes a key that restic may be about to read.
+    /// Waits for a creation whose backup was cancelled. It deletes a key that restic may be about to read, and writes one that an
+    /// erasure would miss.
     pub(super) async fn await_creation(&self) {
         drop(turn_at(&self.location).acquire().await);
     }

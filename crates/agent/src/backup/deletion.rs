@@ -50,6 +50,7 @@ impl Repository {
     }
 
     pub(crate) async fn mark(&self, ending: &Ending, revision: Revision, may_create: bool) -> Result<(), Failed> {
+        self.await_creation().await;
         let (restic, mut tag) = (self.restic(), format!("deleted={}.{}", revision.incarnation.0, revision.index));
         if let Ending::ContinuedIn(store) = ending {
             tag += &format!(",continued={store}");

@@ -87,7 +87,6 @@ impl Call {
         if volume.is_none() && matches!(self.job, Job::Save { .. } | Job::Fill(_) | Job::Empty | Job::Verify(_)) {
             return Err(Failed::Refused("the job names no volume".to_owned()));
         }
-        self.repository.await_creation().await;
         let folder = volume.unwrap_or(Path::new("/"));
         let patience = if matches!(self.job, Job::Save { holds_writes: true, .. }) { STALL_WITH_LOCK } else { Duration::MAX };
         Ok(self.job.run(&Restic { repository: &self.repository, folder, scratch, accepted: self.accepted, patience }).await?)
@@ -206,7 +205,7 @@ async fn erase(restic: &Restic<'_>) -> Result<(), Error> {
     }
     // An earlier attempt may have removed the snapshots, but not their data.
     restic.run(&["prune"], &[]).await?;
-    // This replaces one key. An interrupted creation may have left two.
+    // This replaces one key. A creation that could not delete the first key has left two.
     for _ in 0..2 {
         restic.run(&["key", "passwd", "--new-password-file=/dev/stdin"], key_text(rand::random()).as_bytes()).await?;
     }

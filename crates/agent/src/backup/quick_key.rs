@@ -10,7 +10,7 @@ use aes::{Aes128, Aes256};
 use k8s_openapi::ByteString;
 use poly1305::Poly1305;
 use roadstead_seal::repository::{key_text, parse_key};
-use serde_json::json;
+use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use tokio::time::timeout;
 
@@ -25,10 +25,13 @@ const LOG_COST: u8 = 4;
 const REACH_WITHIN: Duration = Duration::from_secs(10);
 
 impl Repository {
-    /// After a failure at any step, the password still opens the repository: restic removes only a key with which it has not opened it.
+    /// After a failure at any step, the password still opens the repository: a key goes only when restic has opened it with the other one.
+    /// `restic key remove` would take an exclusive lock, which a crash or a store that refuses deletions leaves behind.
     pub(super) async fn quicken_key(&self) -> Result<(), Failed> {
         parse_key(&self.password).ok_or_else(|| Error::of("the password may be guessed"))?;
-        let (variables, _files) = credentials::variables(self.credentials.clone()).map_err(Error::from)?;
+        let (mut variables, _files) = credentials::variables(self.credentials.clone()).map_err(Error::from)?;
+        // This token is a part of each URL, which the client logs at the level `debug`.
+        variables.remove("AZURE_ACCOUNT_SAS");
         let (location, variable) = (format!("{}/keys", self.location), |name: &str| variables.get(name).cloned());
         let keys = Folder::at(&location, &variable);
         let listed = timeout(REACH_WITHIN, keys.names()).await.map_err(Error::from)??;
@@ -36,8 +39,16 @@ impl Repository {
         let file = key_file(&self.password, self.restic().run(&["cat", "masterkey", "--no-lock"], &[]).await?)?;
         let quick = key_text(Sha256::digest(&file).into());
         keys.write(&quick, file).await?;
-        self.restic().run(&["key", "remove", "--key-hint", &quick, "--", slow], &[]).await?;
-        Ok(())
+        let proof = self.check_opens_with(&quick).await;
+        keys.delete(if proof.is_ok() { slow } else { &quick }).await?;
+        Ok(proof?)
+    }
+
+    /// If the hinted key fails, restic tries the others.
+    async fn check_opens_with(&self, key: &str) -> Result<(), Error> {
+        let all: Vec<Value> = serde_json::from_slice(&self.restic().run(&["key", "list", "--no-lock", "--key-hint", key], &[]).await?)?;
+        let is_used = all.iter().any(|it| it["id"] == key && it["current"] == true);
+        if is_used { Ok(()) } else { Err(Error::of("restic does not accept the new key")) }
     }
 }
 

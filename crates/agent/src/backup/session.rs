@@ -69,6 +69,7 @@ impl Session {
     }
 
     async fn run<T: DeserializeOwned>(&mut self, volume: Option<&str>, job: Job) -> Result<T, Failed> {
+        self.repository.await_creation().await;
         parsed(self.data.run(volume, Call::new(self.repository.clone(), job)).await?)
     }
 

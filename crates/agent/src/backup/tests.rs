@@ -148,6 +148,20 @@ async fn only_a_random_password_gets_a_quick_key() {
 }
 
 #[tokio::test]
+async fn a_store_that_refuses_all_deletions_takes_a_first_backup() {
+    let folder = tempfile::tempdir().unwrap();
+    let (source, backing) = (volume_in(folder.path()), folder.path().join("backing"));
+    std::fs::create_dir(&backing).unwrap();
+    let Some(store) = View::of(&backing, folder.path().join("store"), &["--delete-deny"]).filter(|_| has_restic()) else {
+        return not_run("stores that refuse all deletions: needs restic and bindfs");
+    };
+    let repository = repository_in(&store.0);
+    repository.create().await.unwrap();
+    assert_eq!((costs_of_keys(&backing).len(), backing.join("locks").read_dir().unwrap().count()), (2, 0));
+    Call::new(repository, save()).run(Some(&source), None).await.unwrap();
+}
+
+#[tokio::test]
 async fn a_repository_that_has_kept_both_keys_works_and_is_erased_whole() {
     if !has_restic() {
         return not_run("two keys: needs restic");

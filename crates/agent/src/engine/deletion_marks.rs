@@ -22,7 +22,7 @@ use super::intent::ReceivedIntent;
 use crate::backup::{Ending, Repository};
 use crate::interpreter::{Failed, Interpreter};
 
-/// How many marks are written at a time, for deletions and for changes of the store. Each run of restic keeps a core busy for half a second.
+/// How many marks are written at a time, for deletions and for changes of the store. With its own key, restic keeps a core busy for half a second.
 const AT_ONCE: [usize; 2] = [2, 1];
 /// The attempts cover an outage of the store of about an hour.
 const ATTEMPTS: usize = 30;

@@ -29,7 +29,7 @@ use crate::output::{print_note, status};
 use crate::verbs::settling::until_settled;
 use crate::verbs::waiting::Waiting;
 
-/// How many tenants are read at a time. Each run of restic keeps a core busy for half a second.
+/// How many tenants are read at a time. With its own key, restic keeps a core busy for half a second.
 const AT_ONCE: usize = 8;
 
 pub(super) struct Gone<'a> {
