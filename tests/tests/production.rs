@@ -46,7 +46,7 @@ impl Site {
             cluster.add_node(&format!("{name}-{number}")).await?;
         }
         // The shipped image has these files too.
-        cluster.import_agent_with(IMAGE, binary()?, &["/etc/ssl/certs/ca-certificates.crt"])?;
+        cluster.import_agent(IMAGE, binary()?)?;
         let shop = concat!(env!("CARGO_MANIFEST_DIR"), "/src/shops/shop.py");
         cluster.import_python_with_postgres("registry.example.com/shop:1", shop.as_ref(), &[])?;
         let disks = CsiDriver::start(&cluster, &cluster.folder().join("disks"), 0).await?;

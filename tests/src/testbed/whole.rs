@@ -175,19 +175,18 @@ impl WholeCluster {
         self.import_files(image, &[(format!("/usr/local/bin/{name}"), program.to_owned())], Path::new("/usr/local/bin"))
     }
 
-    /// Like [`Self::import_program`], for an agent. Adds restic if it is installed.
-    pub(crate) fn import_agent(&self, image: &str, program: PathBuf) -> Result<()> {
-        self.import_agent_with(image, program, &[])
-    }
-
-    /// Imports an image for an agent that also has `more` files of this machine.
+    /// Like [`Self::import_program`], for an agent. Adds the authorities, without which it has no client for a bucket, and restic if it is
+    /// installed.
     ///
     /// # Errors
     /// If the image cannot be created or imported.
-    pub fn import_agent_with(&self, image: &str, program: PathBuf, more: &[&str]) -> Result<()> {
-        let more = more.iter().map(|file| ((*file).to_owned(), file.into()));
+    pub fn import_agent(&self, image: &str, program: PathBuf) -> Result<()> {
+        let authorities = "/etc/ssl/certs/ca-certificates.crt";
         let restic = part("restic").map(|file| ("/usr/local/bin/restic".to_owned(), file));
-        let files: Vec<_> = [("/usr/local/bin/roadstead".to_owned(), program)].into_iter().chain(restic).chain(more).collect();
+        let files: Vec<_> = [("/usr/local/bin/roadstead".to_owned(), program), (authorities.to_owned(), authorities.into())]
+            .into_iter()
+            .chain(restic)
+            .collect();
         self.import_files(image, &files, Path::new("/usr/local/bin"))
     }
 

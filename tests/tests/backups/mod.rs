@@ -27,7 +27,6 @@ const BACKUPS: usize = 20;
 async fn every_backup_of_a_busy_database_is_intact_and_the_last_one_survives_the_cluster() -> Result<()> {
     let (fleet, [source, target]) = Fleet::start().await?;
     let repository = place(&fleet).await.with_context(|| source.state())?;
-    repository.check_key_is_replaced()?;
     let acknowledged = back_up_under_load(&fleet, &source).with_context(|| source.state())?;
 
     let tags = repository.tags("Requested")?;
@@ -69,7 +68,8 @@ async fn until_backed_up(fleet: &Fleet, tenant: &str) -> Result<Repository> {
     })
     .await?;
     let password = fleet.run(&format!("backup password {name} --recovery-key recovery.key"))?;
-    Ok(Repository { location: format!("{}/{name}", fleet.s3.location()), password })
+    let repository = Repository { location: format!("{}/{name}", fleet.s3.location()), password };
+    repository.check_key_is_replaced().map(|()| repository)
 }
 
 /// Returns the writes that were acknowledged before each backup.
