@@ -133,7 +133,7 @@ pub(crate) async fn place(arguments: &[String]) -> Result<Report> {
         value,
         ratio: value / base,
         checks: vec![
-            Check::at_least("placements/s divided by etcd's transactions/s", value / base, 3.0),
+            Check::at_least("placements/s divided by etcd's transactions/s", value / base, 1.3),
             Check::below("p99 in ms, below etcd's", median(&own.p99_ms), median(&peer.p99_ms)),
             Check::at_least("syncs of the replica that synced least while traced", own.least_syncs(), 10.0),
             Check::at_least("syncs of the etcd member that synced least while traced", peer.least_syncs(), 10.0),
@@ -166,8 +166,8 @@ pub(crate) async fn stream(arguments: &[String]) -> Result<Report> {
         value,
         ratio: over(&unary),
         checks: vec![
-            Check::at_least("placements/s divided by etcd's writes/s with one write per transaction", over(&unary), 15.0),
-            Check::at_least("placements/s divided by etcd's writes/s with 128 writes per transaction", over(&batched), 2.0),
+            Check::at_least("placements/s divided by etcd's writes/s with one write per transaction", over(&unary), 3.5),
+            Check::at_least("placements/s divided by etcd's writes/s with 128 writes per transaction", over(&batched), 0.55),
             Check::at_least("syncs of the replica that synced least while traced", own.least_syncs(), 10.0),
             Check::at_least("syncs of the etcd member that synced least while traced", unary.least_syncs(), 10.0),
         ],

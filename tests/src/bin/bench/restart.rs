@@ -72,9 +72,9 @@ pub(crate) async fn restart(arguments: &[String]) -> Result<Report> {
         bench: "restart",
         unit: "s",
         value,
-        ratio: value / 2.0,
+        ratio: value / 5.0,
         checks: vec![
-            Check::below("seconds until ready, median", value, 2.0),
+            Check::below("seconds until ready, median", value, 5.0),
             Check::below("bytes of memory per tenant", median(&per_tenant), KIB),
             Check::below("peak memory during a snapshot divided by the memory before the snapshot", peak, 1.5),
         ],

@@ -70,7 +70,7 @@ pub(crate) async fn run(arguments: &[String]) -> Result<Report> {
         ratio,
         checks: vec![
             Check::at_most("time of the first backup over that of restic", ratio, 1.15),
-            Check::at_most("time of the second backup over that of restic", second.took_s / peer_second.took_s, 1.15),
+            Check::at_most("time of the second backup over that of restic", second.took_s / peer_second.took_s, 1.0),
             Check::below("longest time in s without a commit", first.wait_s.max(second.wait_s), 1.0),
         ],
         details: json!({"first": compare(&first, &peer_first), "second": compare(&second, &peer_second), "bytes": settings.mib << 20}),

@@ -82,7 +82,7 @@ pub(crate) async fn run(arguments: &[String]) -> Result<Report> {
         value: all_s,
         ratio: all_s / peer_s,
         checks: vec![
-            Check::at_most("time over that of restic", all_s / peer_s, 1.5),
+            Check::at_most("time over that of restic", all_s / peer_s, 1.4),
             Check::at_most("time in s until the first tenant runs", first_s, 10.0),
         ],
         details: json!({"restic_s": peer_s, "first_s": first_s, "difference_s": all_s - peer_s, "tenants": tenants, "bytes": tenants * (mib << 20)}),
