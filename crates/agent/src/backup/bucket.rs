@@ -10,7 +10,7 @@ use super::bucket_client::BucketClient;
 use crate::failed::Failed;
 use crate::whole_file::replace;
 
-/// How often a failed request is repeated. Somebody waits for the answer.
+/// How often a failed request is repeated. The caller waits for the answer.
 const RETRIES: usize = 2;
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
