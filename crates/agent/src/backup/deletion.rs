@@ -67,6 +67,7 @@ impl Repository {
     }
 
     pub(crate) async fn remove_deletion_marks(&self) -> Result<(), Failed> {
+        self.await_creation().await;
         let listed = self.restic().run(&["snapshots", "--no-lock", "--host", MARK], &[]).await?;
         let marks: Vec<Snapshot> = serde_json::from_slice(&listed).map_err(Error::from)?;
         if !marks.is_empty() {

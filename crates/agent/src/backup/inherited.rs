@@ -47,6 +47,7 @@ impl Repository {
     }
 
     pub(crate) async fn create_if_missing(&self) -> Result<(), Failed> {
+        self.await_creation().await;
         Call::new(self.clone(), Job::List { may_create: true }).run(None, None).await.map(drop)
     }
 }

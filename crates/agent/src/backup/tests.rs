@@ -123,6 +123,18 @@ async fn a_cancelled_creation_completes_the_repository_once() {
     Call::new(repository, Job::List { may_create: false }).run(None, None).await.unwrap();
 }
 
+#[tokio::test]
+async fn marks_are_removed_only_after_a_cancelled_creation_has_ended() {
+    if !has_restic() {
+        return not_run("a cancelled creation: needs restic");
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let repository = repository_in(folder.path());
+    assert!(repository.create().now_or_never().is_none());
+    tokio::task::yield_now().await;
+    repository.remove_deletion_marks().await.unwrap();
+}
+
 /// scrypt's `N` in each key of a repository.
 fn costs_of_keys(repository: &Path) -> Vec<u64> {
     let read = |file: PathBuf| serde_json::from_slice::<serde_json::Value>(&std::fs::read(file).unwrap()).unwrap();
