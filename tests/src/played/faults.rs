@@ -26,6 +26,8 @@ const EXPIRING_AGENTS: usize = 3;
 pub enum Fault {
     /// The leader receives nothing from its peers.
     Partition,
+    /// No replica receives anything from its peers.
+    Split,
     /// The leader gets SIGSTOP.
     Pause,
     /// A replica ends because its disk is full, and starts again when there is room.
@@ -37,7 +39,8 @@ pub enum Fault {
 }
 
 impl Fault {
-    pub const ALL: [Self; 6] = [Self::Partition, Self::ClockStep(7_200), Self::Pause, Self::FullDisk, Self::ClockStep(-600), Self::Expiry];
+    pub const ALL: [Self; 7] =
+        [Self::Partition, Self::ClockStep(7_200), Self::Pause, Self::FullDisk, Self::Split, Self::ClockStep(-600), Self::Expiry];
 }
 
 /// What stands between the replicas and their machine.
@@ -130,6 +133,14 @@ impl Faults {
                 end.await;
                 ensure!(fleet.group.leader().await? != leader, "replica {leader} leads although it receives nothing");
                 self.proxies[leader - 1].set_cut(false);
+            }
+            Fault::Split => {
+                self.proxies.iter().for_each(|proxy| proxy.set_cut(true));
+                tokio::time::sleep(lasts / 2).await;
+                let placed = fleet.ledger.counts();
+                end.await;
+                ensure!(fleet.ledger.counts() == placed, "a replica without peers acknowledges changes");
+                self.proxies.iter().for_each(|proxy| proxy.set_cut(false));
             }
             Fault::Pause => {
                 fleet.group.pause(leader)?;
