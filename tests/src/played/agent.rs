@@ -24,7 +24,7 @@ const MAX_REMOVALS: usize = 100;
 #[derive(Debug)]
 pub struct PlayedAgent {
     heard: Arc<Mutex<Heard>>,
-    _tasks: JoinSet<()>,
+    tasks: JoinSet<()>,
 }
 
 #[derive(Debug, Default)]
@@ -59,7 +59,11 @@ impl PlayedAgent {
                 }
             }
         });
-        Ok(Self { heard, _tasks: tasks })
+        Ok(Self { heard, tasks })
+    }
+
+    pub(super) fn end(&mut self) {
+        self.tasks.abort_all();
     }
 
     /// Whether the agent has received a whole intent, and has had a report accepted, after this time.

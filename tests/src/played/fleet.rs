@@ -5,6 +5,7 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
+use roadstead_api::v1::ClusterState;
 use roadstead_client::{Client, Context};
 use serde_json::{Value, json};
 use tokio::runtime::Handle;
@@ -102,7 +103,26 @@ impl PlayedFleet {
         PlayedAgent::start(cluster, self.context(&format!("agent-{}", cluster.name())), &self.engines).await
     }
 
-    pub(super) async fn restart_agent(&mut self, number: usize) -> Result<()> {
+    /// Ends a cluster's agent, and waits until the service shows the cluster as silent.
+    ///
+    /// # Errors
+    /// If the service does not notice.
+    pub async fn silence(&mut self, number: usize) -> Result<()> {
+        self.agents[number].end();
+        let (client, name) = (self.client("viewer-test")?, self.clusters[number].name());
+        until("the cluster is silent", || async {
+            let state = client.cluster(&name, false).await?.status.unwrap_or_default().state();
+            ensure!(state == ClusterState::Silent, "it is {state:?}");
+            Ok(())
+        })
+        .await
+    }
+
+    /// Replaces a cluster's agent.
+    ///
+    /// # Errors
+    /// If the agent does not start.
+    pub async fn restart_agent(&mut self, number: usize) -> Result<()> {
         self.agents[number] = self.start_agent(number).await?;
         Ok(())
     }

@@ -136,8 +136,9 @@ impl Loss {
     }
 }
 
-/// Plans the failover of the fullest cluster. The plan is stored, and not applied.
-pub(super) async fn plan_loss(fleet: &PlayedFleet) -> Result<Loss> {
+/// Loses the fullest cluster, and plans its failover. The cluster then returns, because its backups have no data to restore.
+pub(super) async fn plan_loss(fleet: &mut PlayedFleet) -> Result<Loss> {
+    fleet.silence(FULL).await?;
     let began = Instant::now();
     let plan = fleet.run(&["plan", "failover", &fleet.clusters[FULL].name(), "-o", "name"]).await?;
     let plan_s = began.elapsed().as_secs_f64();
@@ -145,5 +146,7 @@ pub(super) async fn plan_loss(fleet: &PlayedFleet) -> Result<Loss> {
     let totals = fleet.client("admin-test")?.plan(name).await?.totals.context("the plan has no totals")?;
     let loss = Loss { tenants: totals.moves, plan_s };
     eprintln!("{}", serde_json::to_string(&loss)?);
+    fleet.restart_agent(FULL).await?;
+    fleet.until_agents_are_back(Instant::now()).await?;
     Ok(loss)
 }

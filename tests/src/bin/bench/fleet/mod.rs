@@ -93,7 +93,7 @@ async fn serve(settings: &Settings, engines: &Handle) -> Result<()> {
 async fn measure(settings: &Settings, engines: &Handle, floods: &Handle) -> Result<Report> {
     let period = Duration::from_secs(settings.seconds);
     let (mut fleet, traffic) = settled(settings.scale, engines).await?;
-    let loss = faults::plan_loss(&fleet).await?;
+    let loss = faults::plan_loss(&mut fleet).await?;
     let floods = faults::floods(&fleet, &traffic, &settings.floods, period / 3, floods).await?;
     fleet.begin_operations(COHORTS, OBSERVATION).await?;
     let costs = Costs::measure(&mut fleet, &traffic, period).await?;
