@@ -328,7 +328,8 @@ fn certificates(step: &Step, built: &Built) -> Result<Outcome> {
 
 fn platforms(step: &Step, built: &Built) -> Result<Outcome> {
     let for_nodes = tools::kubernetes(step)?.and(tools::node(step)?).and(tools::entry(step)?).and(tools::traefik(step)?);
-    if let Err(why) = for_nodes.and(tools::cluster_api(step)?).and(tools::storage(step)?).and(tools::platforms(step)?) {
+    let for_backups = tools::storage(step)?.and(tools::snapshots(step)?).and(tools::restic(step)?).and(tools::s3_server(step)?);
+    if let Err(why) = for_nodes.and(for_backups).and(tools::cluster_api(step)?).and(tools::platforms(step)?) {
         return Ok(Outcome::Missing(why));
     }
     rust_tests::run(step, built.named(step, &PLATFORM_TESTS)?, 1, with_processes)
