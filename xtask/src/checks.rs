@@ -301,14 +301,18 @@ fn kubernetes(step: &Step, built: &Built) -> Result<Outcome> {
     }
     let mut suites = built.named(step, &CONTROL_PLANE_TESTS)?;
     let for_nodes = tools::node(step)?.and(tools::wordpress(step)?).and(tools::storage(step)?).and(tools::entry(step)?);
-    let for_backups = tools::snapshots(step)?.and(tools::restic(step)?).and(tools::s3_server(step)?);
-    match for_nodes.and(for_backups).and(tools::cluster_api(step)?).and(tools::helm(step)?) {
+    match for_nodes.and(backup_tools(step)?).and(tools::cluster_api(step)?).and(tools::helm(step)?) {
         // The slowest suite without nodes stays first, because it would otherwise end the step alone.
         Ok(_) => suites.splice(1..1, built.named(step, &NODE_TESTS)?).for_each(drop),
         Err(why) => step.part_missing(format!("tests with nodes: {why}")),
     }
     suites.iter_mut().filter(|suite| suite.name == REAL_CLUSTERS).for_each(|suite| suite.threads = Some(1));
     rust_tests::run(step, suites, KUBERNETES_SUITES, with_processes)
+}
+
+/// What a test needs to back a tenant up from snapshots to a bucket.
+fn backup_tools(step: &Step) -> Result<tools::Tool> {
+    Ok(tools::snapshots(step)?.and(tools::restic(step)?).and(tools::s3_server(step)?))
 }
 
 fn certificates(step: &Step, built: &Built) -> Result<Outcome> {
@@ -328,7 +332,7 @@ fn certificates(step: &Step, built: &Built) -> Result<Outcome> {
 
 fn platforms(step: &Step, built: &Built) -> Result<Outcome> {
     let for_nodes = tools::kubernetes(step)?.and(tools::node(step)?).and(tools::entry(step)?).and(tools::traefik(step)?);
-    let for_backups = tools::storage(step)?.and(tools::snapshots(step)?).and(tools::restic(step)?).and(tools::s3_server(step)?);
+    let for_backups = tools::storage(step)?.and(backup_tools(step)?);
     if let Err(why) = for_nodes.and(for_backups).and(tools::cluster_api(step)?).and(tools::platforms(step)?) {
         return Ok(Outcome::Missing(why));
     }
@@ -349,7 +353,7 @@ fn adoption(step: &Step, built: &Built) -> Result<Outcome> {
 
 fn backups(step: &Step, built: &Built) -> Result<Outcome> {
     let for_nodes = tools::kubernetes(step)?.and(tools::node(step)?).and(tools::storage(step)?).and(tools::database_operator(step)?);
-    if let Err(why) = for_nodes.and(tools::snapshots(step)?).and(tools::restic(step)?).and(tools::s3_server(step)?) {
+    if let Err(why) = for_nodes.and(backup_tools(step)?) {
         return Ok(Outcome::Missing(why));
     }
     // The output has the longest wait of a transaction.
