@@ -199,6 +199,9 @@ fn write_log(level: FeatureLevel) -> Vec<(u64, Batch)> {
         kept::keep_and_return(&mut fleet);
         kept::purge_a_tenant_with_an_orphan(&mut fleet);
     }
+    if level >= FeatureLevel::DATED_WAKES {
+        sleep::wake_with_a_backup(&mut fleet);
+    }
     fleet.command(Command::Incarnate { incarnation: Incarnation(1) });
     if level >= FeatureLevel(11) {
         report_after_restore(&mut fleet);

@@ -1,9 +1,11 @@
 //! Reports and orders about sleep. They change neither the tenant's record nor its revision, so they cause no conflict for callers.
 
 use super::applier::{Applier, CommandResult};
+use crate::model::backup::Backups;
 use crate::model::migration::SoakEnd;
 use crate::model::sleep::{Activity, Order, Peaks, SeenSleep, Sleep, SleepCommand};
-use crate::model::{Done, EventKind, Name, Revision, Tenant, TenantEvent, TenantId, places};
+use crate::model::{Done, EventKind, FeatureLevel, Name, Revision, Tenant, TenantEvent, TenantId, places};
+use crate::rules::backup::is_saved_while_stopped;
 use crate::rules::reporting_cluster;
 use crate::rules::sleep::{check_order, check_report, is_answered, tenant_with_news};
 
@@ -57,10 +59,23 @@ impl Applier<'_> {
         if record.is_asleep != (seen.activity == Activity::Asleep) {
             (record.is_asleep, record.since) = (!record.is_asleep, self.time());
             let kind = if record.is_asleep { EventKind::FellAsleep } else { EventKind::Woke };
+            if !record.is_asleep {
+                self.date_wake(&tenant);
+            }
             record.events.retain(|event| event.kind != kind);
             record.events.push(TenantEvent { time: self.time(), revision: self.revision(), principal: self.caller(), kind });
         }
         self.keep_sleep(tenant, (seen.activity != Activity::CannotSleep).then_some(record));
+    }
+
+    /// Records from when a tenant may write what no backup has. The wake's event cannot tell: each outage shifts replicated time against
+    /// the dates of backups. Agents do not read this date, so the generation stays.
+    fn date_wake(&mut self, tenant: &Tenant) {
+        let is_due = self.state.level() >= FeatureLevel::DATED_WAKES && is_saved_while_stopped(self.state, tenant);
+        if let Some(known) = self.state.backups_of(tenant.id).filter(|_| is_due).cloned() {
+            let since = self.state.wall_clock(self.time());
+            self.state.records.backups.insert(tenant.id, Backups { since, ..known });
+        }
     }
 
     /// Only an order changes the generation. An agent reads the rest of the record when the tenant's role changes, which has a new one.

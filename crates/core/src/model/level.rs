@@ -226,9 +226,12 @@ impl FeatureLevel {
 
     /// Clusters have settings for their agents, and backup stores have encrypted credentials.
     pub const SETUP: Self = Self(27);
+
+    /// The wake of a sleeper that has all of its data in a backup is dated by the wall clock.
+    pub const DATED_WAKES: Self = Self(28);
 }
 
 /// The level of the first release.
 pub const FIRST_LEVEL: FeatureLevel = FeatureLevel(1);
 /// The highest level that this version understands.
-pub const SUPPORTED_LEVEL: FeatureLevel = FeatureLevel(27);
+pub const SUPPORTED_LEVEL: FeatureLevel = FeatureLevel(28);

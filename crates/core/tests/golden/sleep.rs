@@ -1,5 +1,6 @@
 //! Adds sleepers, a share, spares and their rejections to a log. Requires level 24.
 
+use roadstead_core::model::backup::{Consistency, News, Point};
 use roadstead_core::model::rollout::{BasisPoints, Cohort, ReadyReport, ReadyTenant, RolloutOptions, RolloutState};
 use roadstead_core::model::sleep::{Activity, Order, SleepCommand};
 use roadstead_core::model::spare::{MAX_SPARES, Per, Spares, spare_owner};
@@ -44,6 +45,19 @@ pub(super) fn sleep_and_take_spares(fleet: &mut Fleet) {
     (0..2).for_each(|_| fleet.tend_spares());
     assert!(!fleet.spares().is_empty() && fleet.state.class("app", "3").is_none());
     fleet.command(Command::Incarnate { incarnation: Incarnation(2) });
+}
+
+/// Requires level 28.
+pub(super) fn wake_with_a_backup(fleet: &mut Fleet) {
+    fleet.add_cluster(cluster("dozing", 1), 1000);
+    backups::add_tenant(fleet, "dozer", "dozing");
+    fleet.observe("dozer", ObservedPhase::Running);
+    fleet.report_sleep("dozer", Activity::Asleep);
+    let point = Point { consistency: Consistency::Stopped, ..backups::point(fleet.state.revision(), fleet.time) };
+    fleet.must(backups::news(fleet, "dozer", News::Made("dozer".to_owned(), point.clone())));
+    fleet.time = fleet.time.after(Millis::from_secs(60));
+    fleet.report_sleep("dozer", Activity::Awake);
+    assert!(backups::record_of(fleet, "dozer").since > point.time);
 }
 
 fn roll_out(fleet: &mut Fleet) {

@@ -262,6 +262,26 @@ fn a_sleeper_gets_one_backup_for_each_sleep_and_is_not_late() {
 }
 
 #[test]
+fn after_outages_the_writes_without_a_backup_count_from_the_first_wake_since_that_backup() {
+    let (mut fleet, _) = saved();
+    fleet.observe("a", ObservedPhase::Running);
+    fleet.report_sleep("a", Activity::Asleep);
+    let stopped = Point { consistency: Consistency::Stopped, ..point(fleet.state.revision(), fleet.time) };
+    report(&mut fleet, &stopped);
+    let age_after_outage = |fleet: &mut Fleet, activity| {
+        let now = fleet.state.wall_clock(fleet.time).after(Millis(HOUR));
+        let lag = lag_to_record(&fleet.state, fleet.time, now).expect("the lag has grown");
+        fleet.must(Ask::Plan(PlanRequest::RecordLag(lag)));
+        fleet.report_sleep("a", activity);
+        age(&fleet.state, &fleet.tenant("a"), now).map(|age| age.0 / HOUR)
+    };
+    // The second sleep has no backup.
+    let reports = [Activity::Awake, Activity::Awake, Activity::Asleep, Activity::Awake];
+    assert_eq!(reports.map(|activity| age_after_outage(&mut fleet, activity)), [0, 1, 2, 3].map(Some));
+    fleet.check();
+}
+
+#[test]
 fn backups_from_a_clock_that_is_behind_are_held_for_a_week_after_its_correction() {
     let (mut fleet, first) = saved();
     fleet.time = fleet.time.after(Millis(30 * DAY));

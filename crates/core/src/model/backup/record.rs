@@ -10,7 +10,7 @@ use crate::model::{ClusterId, Name, Revision, Timestamp};
 pub struct Backups {
     #[serde(with = "crate::model::grown::in_shape")]
     pub extras: Extras,
-    /// When the tenant first had a policy, by the wall clock.
+    /// When the tenant first had a policy, or last woke with all of its data in a backup, by the wall clock.
     pub since: Timestamp,
     pub repository: Option<Repository>,
     pub newest: Option<Point>,

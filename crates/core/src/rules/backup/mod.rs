@@ -16,4 +16,4 @@ pub(crate) use inherited::continuation;
 pub use inherited::{continues_since, key_of};
 pub(crate) use new_tenant::check_new_tenant;
 pub use status::{age, intent, locked_out, trouble, unchecked_intent, why_request_waits};
-pub(crate) use status::{key_holders, why_paused};
+pub(crate) use status::{is_saved_while_stopped, key_holders, why_paused};

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::model::backup::{BackupIntent, Backups, Consistency, Origin, Point, Restore, RestoreStage};
 use crate::model::secret::PublicKey;
-use crate::model::{ClusterId, Desired, EventKind, FeatureLevel, Millis, Revision, Tenant, TenantEvent, Timestamp, Trouble, TroubleKind};
+use crate::model::{ClusterId, Desired, EventKind, FeatureLevel, Millis, Revision, Tenant, Timestamp, Trouble, TroubleKind};
 use crate::rules::conflict::{Operation, first_conflict};
 use crate::state::{State, clusters_of};
 
@@ -12,8 +12,6 @@ use crate::state::{State, clusters_of};
 const LATE_AFTER: Millis = Millis::from_secs(600);
 /// For how long a client's change of the policy is a warning: it outlasts a weekend.
 const WARN_OF_CLIENT: Millis = Millis::from_secs(3 * 24 * 3600);
-/// The backup of a tenant that has fallen asleep may begin this long before the placement service records the sleep.
-const SLEEP_RECORDED_WITHIN: Millis = Millis::from_secs(60);
 pub(super) const LOCKED: &str = "its cluster lacks the password of its backups: run `roadstead backup unlock`";
 const ERASED: &str = "its backups are being erased: finish with `delete --purge --erase`, or begin new ones with `roadstead backup`";
 
@@ -47,13 +45,21 @@ fn revision(state: &State, tenant: &Tenant, record: &Backups) -> Revision {
     // New backups must outrank those whose revisions a restore of the service has forgotten.
     let restored = Revision { incarnation: state.incarnation(), index: 0 };
     // A waking makes a sleeper's backup outdated. The record of sleep can end, but the revision must not fall below that of a backup.
-    let woke = last_of_sleep(state, tenant, &EventKind::Woke).map(|it| it.revision);
+    let woke = last_wake(state, tenant);
     let others = woke.into_iter().chain(record.newest.as_ref().map(|it| it.revision));
     secrets.chain(others).chain([tenant.changed, record.requested, state.class_set_at(tenant.id)]).fold(restored, Ord::max)
 }
 
-fn last_of_sleep<'a>(state: &'a State, tenant: &Tenant, kind: &EventKind) -> Option<&'a TenantEvent> {
-    state.sleep_of(tenant.id)?.events.iter().find(|event| event.kind == *kind)
+fn last_wake(state: &State, tenant: &Tenant) -> Option<Revision> {
+    state.sleep_of(tenant.id)?.events.iter().find(|event| event.kind == EventKind::Woke).map(|event| event.revision)
+}
+
+/// Whether the newest backup was made while the tenant was stopped, after its last change and wake. [`crate::apply`] uses this function,
+/// so its results never change.
+pub(crate) fn is_saved_while_stopped(state: &State, tenant: &Tenant) -> bool {
+    let newest = state.backups_of(tenant.id).and_then(|record| record.newest.as_ref());
+    let last_start = last_wake(state, tenant).into_iter().fold(tenant.changed, Ord::max);
+    newest.is_some_and(|point| point.consistency == Consistency::Stopped && point.revision >= last_start)
 }
 
 /// Why no backup of a tenant is made at present.
@@ -103,19 +109,13 @@ pub(super) fn is_locked(state: &State, tenant: &Tenant) -> bool {
 pub fn age(state: &State, tenant: &Tenant, now: Timestamp) -> Option<Millis> {
     let record = state.backups_of(tenant.id).filter(|_| tenant.phase.binding().is_some() && !tenant.phase.is_deleted())?;
     state.policy_of(tenant)?;
-    let [slept, woke] = [EventKind::FellAsleep, EventKind::Woke].map(|kind| last_of_sleep(state, tenant, &kind));
-    let stopped = record.newest.as_ref().filter(|point| point.consistency == Consistency::Stopped && point.revision >= tenant.changed);
-    let is_complete = match &record.newest {
-        Some(_) => stopped.is_some_and(|point| woke.is_none_or(|woke| point.revision >= woke.revision)),
-        None => state.facts_of(tenant.id).is_none(),
-    };
+    let is_complete = is_saved_while_stopped(state, tenant) || record.newest.is_none() && state.facts_of(tenant.id).is_none();
     if is_complete && (tenant.spec.desired != Desired::Running || state.is_asleep(tenant.id)) {
         return Some(Millis(0));
     }
     // A date in the future proves nothing.
     let made = record.newest.as_ref().filter(|point| !state.is_misdated(tenant.id, point, now)).map_or(record.since, |point| point.time);
-    let is_of_last_sleep = stopped.and(slept).is_some_and(|slept| made.after(SLEEP_RECORDED_WITHIN) >= state.wall_clock(slept.time));
-    let writes_since = woke.filter(|_| is_of_last_sleep).map(|woke| state.wall_clock(woke.time));
+    let writes_since = last_wake(state, tenant).map(|_| record.since);
     Some(now.since(made.max(writes_since.unwrap_or_default())))
 }
 
